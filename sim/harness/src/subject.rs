@@ -103,6 +103,12 @@ pub trait Subject: Sync {
         String::new()
     }
 
+    /// What the run of `plan` had when it was saved, and lacks now.
+    #[doc(hidden)]
+    fn missing_inputs(&self, _plan: &Self::Plan) -> Vec<String> {
+        Vec::new()
+    }
+
     /// The failures after which a sweep of seeds goes on.
     #[doc(hidden)]
     fn known_failures(&self) -> &[crate::summary::tolerated::KnownFailure] {

@@ -210,10 +210,14 @@ impl<'a, S: Subject> Cli<'a, S> {
 
     /// The plan of a seed, or the plan in a file.
     fn plan_of(&self, what: &str) -> Result<S::Plan, CommandError> {
-        match what.parse() {
-            Ok(seed) => Ok(self.subject.draw(seed)),
-            Err(_) => self.plan_of_run(what).map_or_else(|| self.read_plan(Path::new(what)), Ok),
+        let plan = match what.parse() {
+            Ok(seed) => self.subject.draw(seed),
+            Err(_) => self.plan_of_run(what).map_or_else(|| self.read_plan(Path::new(what)), Ok)?,
+        };
+        for input in self.subject.missing_inputs(&plan) {
+            output::notice(&format!("missing    {input}, with which this plan was saved"));
         }
+        Ok(plan)
     }
 
     fn read_plan(&self, path: &Path) -> Result<S::Plan, CommandError> {

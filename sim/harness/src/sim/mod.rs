@@ -141,6 +141,11 @@ impl Subject for Sim {
             + if is_loss { ", by a lost write" } else { "" }
     }
 
+    fn missing_inputs(&self, plan: &Script) -> Vec<String> {
+        let missing = plan.variables.iter().filter(|name| !self.variables.contains(name));
+        missing.map(|name| format!("the variable {} from the shell", name.escape_debug())).collect()
+    }
+
     fn known_failures(&self) -> &[KnownFailure] {
         &self.known_failures
     }

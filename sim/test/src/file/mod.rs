@@ -117,7 +117,7 @@ pub(crate) struct File {
     pub(crate) known_failures: Vec<KnownFailure>,
     pub(crate) mutants: Vec<Mutant>,
     pub(crate) warnings: Vec<Problem>,
-    /// The variables that it has from the shell. No plan records them.
+    /// The variables that it has from the shell. A plan records only their names.
     pub(crate) inherited: Vec<String>,
     pub(crate) images: Vec<Wanted>,
     /// The programs behind the shims of version managers.

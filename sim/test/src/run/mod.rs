@@ -76,6 +76,7 @@ fn simulation(file: &'static File) -> Sim {
         file.failing_max.inspect(|most| sim.max_failing((*most).into()));
         file.checked_percent_min.inspect(|percent| sim.min_checked(*percent));
         file.images.iter().for_each(|one| sim.image(&one.name, &one.image.digest));
+        sim.variables(&file.inherited);
         file.known_failures.iter().for_each(|known| sim.known_failure(known.clone()));
     })
 }

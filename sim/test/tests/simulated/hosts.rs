@@ -140,3 +140,20 @@ __attribute__((constructor)) void take(void) {
         &["may not replay", "leaks addresses"],
     );
 }
+
+#[test]
+fn a_replay_without_a_variable_is_another_run_and_names_it() {
+    let project = Project::new(
+        "services: { a: { command: sleep 999 } }
+scripts: { b: { command: [sh, -c, 'test -z $$FLAG'], environment: [FLAG] } }
+faults: none",
+    );
+    project.expect("FLAG=secret sweep --seeds 1..2", 1, &[]);
+    let plan = std::fs::read_to_string(project.path("target/sim-failures/1.json")).unwrap();
+    assert!(!plan.contains("secret"));
+    let line = "replay 'my app/target/sim-failures/1.json' --schedules 0";
+    project.expect(line, 0, &["the variable FLAG", "this is not the recorded run"]);
+    assert!(
+        !project.expect(&format!("FLAG=secret {line}"), 1, &["as recorded"]).contains("missing")
+    );
+}

@@ -72,6 +72,7 @@ pub struct Sim {
     pub(super) date: Option<Date>,
     pub(super) known_failures: Vec<KnownFailure>,
     pub(super) images: crate::host::inputs::Digests,
+    pub(super) variables: Vec<String>,
     pub(super) has_timer_slack: bool,
     pub(super) seeds_per_start: u64,
     pub(super) decoder: Option<Decoder>,
@@ -103,6 +104,7 @@ impl Default for Sim {
             date: None,
             known_failures: Vec::new(),
             images: crate::host::inputs::Digests::new(),
+            variables: Vec::new(),
             has_timer_slack: false,
             seeds_per_start: 1,
             decoder: None,
@@ -287,6 +289,12 @@ impl Sim {
     #[doc(hidden)]
     pub fn image(&mut self, name: &str, digest: &str) {
         self.images.insert(name.to_owned(), digest.to_owned());
+    }
+
+    /// Makes new plans record the names of these variables.
+    #[doc(hidden)]
+    pub fn variables(&mut self, names: &[String]) {
+        self.variables = names.to_vec();
     }
 
     /// Makes new plans draw a [`Server::timer_slack`].

@@ -43,6 +43,7 @@ pub(crate) fn empty(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Scr
     let own = (seed != trunk).then_some(seed);
     Script {
         images: sim.images.clone(),
+        variables: sim.variables.clone(),
         real_files: crate::host::inputs::Digests::new(),
         host: None,
         version: VERSION,
@@ -58,6 +59,7 @@ pub(crate) fn empty(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Scr
         awaits_uptime: sim.roles.iter().any(|role| role.uptime.is_some()),
         linux_tcp: true,
         wide_last_links: true,
+        digests_verdict: true,
         shared_start: sim.shares_start(),
         timer_slack_us: if sim.has_timer_slack {
             machines.stream("slack", 0, 0).weighted(&SLACKS_US)

@@ -51,6 +51,9 @@ pub struct Script {
     /// After the faults, no link has a limit of bandwidth.
     #[serde(default)]
     pub(crate) wide_last_links: bool,
+    /// The digest of a run also covers which checks it violates.
+    #[serde(default)]
+    pub(crate) digests_verdict: bool,
     /// Nodes begin with the disks that all seeds share. Else each prepares its own.
     #[serde(default)]
     pub(crate) shared_start: bool,
@@ -77,6 +80,9 @@ pub struct Script {
     /// The digests of the images that it runs with, by their names.
     #[serde(default)]
     pub(crate) images: Digests,
+    /// The names of the variables that its run had from the shell. Their values may be secret.
+    #[serde(default)]
+    pub(crate) variables: Vec<String>,
 }
 
 /// How a trial runs its tests or its script. Their failures need evidence to be exempt.
@@ -384,6 +390,7 @@ impl Plan for Script {
         fields.extend(self.awaits_uptime.then(|| field("awaits_uptime", &true)));
         fields.extend(self.linux_tcp.then(|| field("linux_tcp", &true)));
         fields.extend(self.wide_last_links.then(|| field("wide_last_links", &true)));
+        fields.extend(self.digests_verdict.then(|| field("digests_verdict", &true)));
         fields.extend(self.shared_start.then(|| field("shared_start", &true)));
         fields.extend(
             (self.timer_slack_us > 0).then(|| field("timer_slack_us", &self.timer_slack_us)),
@@ -400,6 +407,7 @@ impl Plan for Script {
             lines("last_operations", &self.last_operations),
         ]);
         fields.extend((!self.scripts.is_empty()).then(|| lines("scripts", &self.scripts)));
+        fields.extend((!self.variables.is_empty()).then(|| field("variables", &self.variables)));
         fields.extend(self.host.iter().map(|host| field("host", host)));
         for (name, digests) in [("images", &self.images), ("real_files", &self.real_files)] {
             let text = format!("{:#}", serde_json::json!(digests)).replace('\n', "\n  ");

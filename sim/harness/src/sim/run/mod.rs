@@ -149,6 +149,9 @@ pub(super) fn run(
     }
     checked.run.report.tests = lock(&shared.findings).result;
     checked.conclude(sim);
+    if plan.digests_verdict {
+        checked.digest_violations();
+    }
     if checked.run.report.verdict != Verdict::Ok {
         checked.run.report.called_ms = std::mem::take(&mut *lock(&shared.called_ms));
     }

@@ -157,6 +157,16 @@ impl Checked {
         }
     }
 
+    /// Adds the violated checks to the digest. The trace has no exit code and no observed value, so
+    /// a run that fails by one of those could have the digest of a run that passes.
+    pub(super) fn digest_violations(&mut self) {
+        let names = Vec::from_iter(self.run.report.violated.values().map(String::as_str));
+        let violations = u128::from(crc32fast::hash(names.join("\n").as_bytes()));
+        // An odd factor spreads them over all digits, and keeps the digest of a run without any.
+        let spread = violations.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
+        self.run.report.digest = format!("{:032x}", self.run.trace.digest() ^ spread);
+    }
+
     /// Writes the verdict and the explanation into the report.
     pub(super) fn conclude(&mut self, sim: &Sim) {
         let is_safe = self.found.is_empty();
