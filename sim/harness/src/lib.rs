@@ -130,6 +130,7 @@ pub mod internal {
     #[cfg(madsim)]
     pub use crate::sim::run::orchestrator::{is_disturbed, is_out_of_rotation, note_disturbance};
     pub use crate::summary::tolerated::KnownFailure;
+    pub use crate::sweep::watch::tell_early;
     pub use crate::symptom::is_stack_frame;
     #[cfg(madsim)]
     pub use crate::text::as_text;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::OnceLock;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize};
 use std::time::{Duration, Instant};
 
 use crate::output::plain;
@@ -12,8 +12,17 @@ use crate::report::{Report, Verdict};
 
 /// As in `starling_world::pulse`: the simulated time, and the name of what runs.
 type Pulse = (AtomicU64, [AtomicU64; 8]);
-/// The pulse, and by how many percent the run is longer than its simulation's others.
-type Cells = (Pulse, AtomicU64);
+/// The pulse, by how many percent the run is longer than its simulation's others, and its notice.
+type Cells = (Pulse, AtomicU64, Notice);
+
+/// What a run wants to tell before its end.
+struct Notice {
+    len: AtomicUsize,
+    bytes: [AtomicU8; 3 << 10],
+}
+
+/// The notice of a run that ends sooner is not printed, since its verdict says more.
+const NOTICE_AFTER: Duration = Duration::from_secs(3);
 
 /// The longest drawn run takes six times the usual time.
 const MORE_PERCENT_MAX: u64 = 500;
@@ -27,7 +36,27 @@ pub(crate) fn note_length(ms: u64, usual_ms: u64) {
     OWN.get().inspect(|cells| cells.1.store(100 * ms.saturating_sub(usual_ms) / usual_ms, Relaxed));
 }
 
+/// Shows `text` while the run still goes on. A command prints only the first such text of its runs.
+pub fn tell_early(text: &str) {
+    let Some((_, _, notice)) = OWN.get() else { return print_once(text) };
+    if notice.len.load(Relaxed) == 0 {
+        for (cell, byte) in notice.bytes.iter().zip(text.bytes()) {
+            cell.store(byte, Relaxed);
+        }
+        notice.len.store(text.len(), Release);
+    }
+}
+
+fn print_once(text: &str) {
+    static HAS_PRINTED: AtomicBool = AtomicBool::new(false);
+    if !HAS_PRINTED.swap(true, Relaxed) {
+        let lines = Vec::from_iter(text.lines().map(|line| plain(line.as_bytes())));
+        crate::output::notice(&format!("\nnote       {}", lines.join("\n  ")));
+    }
+}
+
 pub(super) struct Watch {
+    started: Instant,
     cells: *mut Cells,
     reached_ns: u64,
     advanced: Instant,
@@ -46,6 +75,7 @@ impl Watch {
             return Err(io::Error::last_os_error());
         }
         Ok(Self {
+            started: Instant::now(),
             cells: cells.cast(),
             reached_ns: 0,
             advanced: Instant::now(),
@@ -68,7 +98,13 @@ impl Watch {
 
     pub(super) fn sample(&mut self) {
         // SAFETY: the mapping lives as long as `self`, and any bits are valid atomics.
-        let ((time, words), _) = unsafe { &*self.cells };
+        let ((time, words), _, notice) = unsafe { &*self.cells };
+        let len = notice.len.load(Acquire);
+        if len > 0 && self.started.elapsed() >= NOTICE_AFTER {
+            let bytes =
+                Vec::from_iter(notice.bytes.iter().take(len).map(|cell| cell.load(Relaxed)));
+            print_once(&String::from_utf8_lossy(&bytes));
+        }
         if std::mem::replace(&mut self.reached_ns, time.load(Relaxed)) != self.reached_ns {
             self.advanced = Instant::now();
         }

@@ -52,6 +52,11 @@ impl Restarts {
         }
     }
 
+    /// How the last start has ended, if it and the one before have both failed.
+    pub(super) fn repeated_failure(&self) -> Option<String> {
+        (self.failures_in_a_row >= 2).then(|| self.last_failure.clone())
+    }
+
     /// The error says why the replica does not count as up yet.
     pub(super) fn check(&self, now: Duration) -> Result<(), String> {
         let uptime = self.running_since.map_or(Duration::ZERO, |since| now - since);

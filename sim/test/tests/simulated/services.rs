@@ -122,3 +122,22 @@ faults: [crash]
     let text = project.expect("KILL=all sweep --seeds 1..9 -v", 0, &["process_kill "]);
     assert!(!text.contains("process_kill_child"));
 }
+
+#[test]
+fn a_service_that_keeps_restarting_shows_its_output_before_the_run_ends() {
+    let project = Project::new(
+        "services:
+  a: { command: [sh, -c, 'seq 9999999 > /dev/null; echo no config; exit 3'], restart: always, ready: 80 }
+ready_timeout: 1h
+faults: none",
+    );
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_starling-test"));
+    command.arg("doctor").current_dir(project.path("")).stderr(std::process::Stdio::piped());
+    let mut child =
+        std::os::unix::process::CommandExt::process_group(&mut command, 0).spawn().unwrap();
+    let errors = std::io::BufReader::new(child.stderr.take().unwrap());
+    let mut lines = std::io::BufRead::lines(errors).map(Result::unwrap);
+    let has_output = lines.any(|line| line.contains("no config"));
+    project.shell(&format!("kill -KILL -{}", child.id()));
+    assert!(child.wait().unwrap().code().is_none() && has_output);
+}

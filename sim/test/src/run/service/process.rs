@@ -14,7 +14,7 @@ use std::time::Duration;
 use starling_guest::Program;
 use starling_guest::internal::{Extras, has_started, last_output, serve, set_up};
 use starling_harness::Server;
-use starling_harness::internal::Prepared;
+use starling_harness::internal::{Prepared, is_disturbed, tell_early};
 use starling_world::{aim, disk, machine, process, signal, system, time, volume};
 use tokio::sync::mpsc;
 
@@ -84,6 +84,11 @@ impl Process {
         };
         let (is_success, output) = (exit.code == Some(0), last_output());
         self.own(|state| state.restarts.end(now(), is_success, &exit.words, &output));
+        if let Some(how) = self.own(|state| state.restarts.repeated_failure())
+            && !is_disturbed()
+        {
+            tell_early(&format!("{name} keeps restarting without any fault. It ends with {how}"));
+        }
         let fail = |why: &str| -> ! {
             system::fail(with_output(
                 &format!("{name} ends with {}, {why}.", exit.words),
