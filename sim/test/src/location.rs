@@ -32,6 +32,17 @@ pub(crate) struct Location {
 }
 
 impl Location {
+    /// Adds the options that stand before the command. clap drops those if the same option also
+    /// stands behind it.
+    pub(crate) fn prepend(&mut self, leading: Self) {
+        if self.file != leading.file {
+            self.file.splice(..0, leading.file);
+        }
+        if self.profile != leading.profile {
+            self.profile.splice(..0, leading.profile);
+        }
+    }
+
     /// The location of the bundle that a command names as its `plan`, or else with `-f`.
     pub(crate) fn bundle(&self, plan: Option<&str>) -> Option<Self> {
         let mut named = plan.map(PathBuf::from).into_iter().chain(self.file.first().cloned());

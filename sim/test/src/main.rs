@@ -20,7 +20,7 @@ use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use starling_harness::cli::{self, Commands, USAGE};
 use starling_harness::output;
 use starling_harness::subject::NoFlags;
@@ -106,7 +106,17 @@ enum Images {
 
 fn main() -> ExitCode {
     starling_harness::host::launch::restart_with_usual_layout();
-    Arguments::try_parse().map_or_else(|error| cli::refuse(&error), execute).into()
+    parse().map_or_else(|error| cli::refuse(&error), execute).into()
+}
+
+fn parse() -> Result<Arguments, clap::Error> {
+    let mut arguments = Arguments::try_parse()?;
+    // To a parser that knows no command, all words from the command on are foreign.
+    let options = Vec::from_iter(Arguments::command().get_arguments().cloned());
+    let leading =
+        clap::Command::new("starling-test").args(options).allow_external_subcommands(true);
+    arguments.location.prepend(Location::from_arg_matches(&leading.try_get_matches()?)?);
+    Ok(arguments)
 }
 
 fn execute(Arguments { location, images, command }: Arguments) -> u8 {

@@ -90,3 +90,10 @@ echo '::error::forged'; echo '````'; exit 1"#,
     let page = std::fs::read_to_string(project.path("../s.md")).unwrap();
     assert!(page.contains("### `safety: '<img> [a](b) ##[error], a`\n\n`````\n"), "{page}");
 }
+
+#[test]
+fn files_before_and_behind_the_command_add_up() {
+    let project = Project::new("services: { first: { command: sleep 999 } }");
+    project.write("../more.yml", "services: { second: { command: sleep 999 } }");
+    project.expect("config -f more.yml", 0, &["first", "second"]);
+}
