@@ -13,6 +13,7 @@ mod fixed_paths;
 pub(crate) mod http;
 pub(crate) mod images;
 mod keys;
+mod lines;
 mod locate;
 mod node;
 pub(crate) mod placeholders;

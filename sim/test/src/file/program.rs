@@ -12,7 +12,7 @@ use starling_image::Config;
 use super::container::{Container, Images};
 use super::node::Node;
 use super::volumes::{self, APP, Disk, normal};
-use super::{Context, Problem, Read, fixed_paths, locate, text};
+use super::{Context, Problem, Read, fixed_paths, lines, locate, text};
 
 /// Programs write their assertions here. Antithesis fixes the name of the file.
 pub(crate) const ASSERTIONS: &str = "/dev/shm/sdk.jsonl";
@@ -141,6 +141,7 @@ impl<'a> Surroundings<'a> {
     /// The program of a service. An `entrypoint` also drops the command of the image.
     pub(super) fn service(&mut self, node: &Node) -> Read<Program> {
         let Some(config) = self.config() else { return self.main(node) };
+        self.check_lines(node)?;
         let (entrypoint, command) =
             (node.optional("entrypoint", words)?, node.optional("command", words)?);
         let command = command.or_else(|| entrypoint.is_none().then(|| config.command.clone()));
@@ -159,12 +160,19 @@ impl<'a> Surroundings<'a> {
 
     /// The program of `entrypoint` and `command`. A `node` that is no map is the command itself.
     pub(super) fn main(&mut self, node: &Node) -> Read<Program> {
+        self.check_lines(node)?;
         if !node.is_map() {
             return self.command(node, words(node)?);
         }
         let first = node.get("entrypoint").map_or_else(|| node.need("command"), Ok)?;
         let parts = [node.optional("entrypoint", words)?, node.optional("command", words)?];
         self.command(first, parts.into_iter().flatten().flatten().collect())
+    }
+
+    fn check_lines(&self, node: &Node) -> Read<()> {
+        // Behind an entrypoint, all lines of a command are arguments.
+        let program = node.get("entrypoint").or(node.get("command")).unwrap_or(node);
+        lines::check(self.context, program)
     }
 
     /// The command at `node`, as `docker exec` runs it: perhaps with more variables, in another

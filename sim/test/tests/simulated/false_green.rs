@@ -166,3 +166,14 @@ workload:
     project.expect(&format!("LEAST=90% {sweep}"), 4, &["counter has checked only", "is 90 %"]);
     project.expect(&format!("LEAST=0.2 {sweep}"), 64, &["starling.yml:4: `0.2` is no share"]);
 }
+
+#[test]
+fn a_command_on_a_second_line_is_not_dropped_in_silence() {
+    let with = |second: &str| {
+        let services = "services: { a: { command: sleep 999 } }";
+        Project::new(&format!("{services}\nscripts:\n  b: |\n    echo a\n    {second}\n"))
+    };
+    with("echo b").expect("doctor", 64, &["the line with `echo` is no command"]);
+    with("false").expect("doctor", 0, &["warning: the line with `false`"]);
+    assert!(!with("--flag").expect("doctor", 0, &[]).contains("warning"));
+}
