@@ -104,3 +104,10 @@ faults: ['${FAULT:-away}']"#;
     project.expect(&format!("{first_run_fails} replay 1"), 1, &["[tests]"]);
     project.expect("LAST='mkdir /tmp/once' doctor", 1, &["FAILED     script tests", "File exists"]);
 }
+
+#[test]
+fn a_script_without_an_image_has_a_home() {
+    let file =
+        "services: { a: { command: sleep 999 } }\nscripts: { b: [sh, -c, 'touch ~/a /data/b'] }";
+    Project::new(file).expect("doctor", 0, &[]);
+}

@@ -76,6 +76,10 @@ pub(crate) fn prepare(program: &Program) -> std::result::Result<(), String> {
                 attributes.target = target.unwrap_or_default().into();
             }
         }
+        // The machine of a client has no home directory yet.
+        if program.extras.root.is_none() {
+            install_folder(disk, Path::new("/data"))?;
+        }
         io::Result::Ok(())
     };
     let installed = Volume::disk().with(install).unwrap_or(Ok(()));
