@@ -6,15 +6,17 @@
 //!
 //! A run draws one template. It has either one singleton driver, or parallel and serial ones. Each
 //! command must exit with 0. It is exempt as `killed` if its service goes down under it, and as
-//! `unfinished` if it still runs when the last command is due.
+//! `unfinished` if it still runs when the last command is due. One that had the time to end must
+//! succeed in some run of a sweep.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rand::Rng as _;
 use starling_guest::internal::{Child, Exit};
 use starling_harness::Sim;
-use starling_harness::internal::{Demand, Job, Stated};
+use starling_harness::internal::{Demand, Job, Stated, is_disturbed};
 use starling_world::{rng, time};
 
 use super::assertions::state_once;
@@ -36,6 +38,8 @@ const START_PERCENT: std::ops::RangeInclusive<u32> = 5..=40;
 const START_WITHIN: Duration = Duration::from_secs(1);
 /// The time that drivers get to end without faults.
 const DRIVERS_WITHIN: Duration = Duration::from_secs(60);
+/// A command that has run for this long may be endless. It is within the shortest `duration`.
+const LONG: Duration = Duration::from_secs(15);
 /// The time for a first or a last command.
 const ALONE_WITHIN: Duration = Duration::from_secs(300);
 
@@ -67,6 +71,8 @@ struct State {
     /// Chosen after the set-up, so that the seeds of one start differ in it.
     drivers: Option<Drivers>,
     running: Vec<(&'static Command, Child)>,
+    /// When each command was first started, by its name.
+    first_starts_ns: BTreeMap<&'static str, u64>,
     has_started_driver: bool,
     has_cut_one_short: bool,
     has_finished: bool,
@@ -193,6 +199,12 @@ async fn each_once(choice: Choice) -> Result<(), String> {
         for command in drivers(choice).commands.into_iter().chain(commands(&[Kind::Anytime])) {
             start(command).await;
             wait_for_all(DRIVERS_WITHIN).await;
+            if !is_disturbed()
+                && let Err(why) = await_end(command).await
+                && !is_disturbed()
+            {
+                state(command, false, why);
+            }
             kill_all();
         }
     }
@@ -207,6 +219,10 @@ async fn finish(choice: Choice) -> Result<(), String> {
     let mut last = choice.pick(&commands(&[Kind::Eventually, Kind::Finally]));
     let is_patient = last.is_none_or(|command| command.kind == Kind::Finally);
     wait_for_all(if is_patient { DRIVERS_WITHIN } else { Duration::ZERO }).await;
+    // With a `finally_` command, other runs give them more time.
+    if is_patient || commands(&[Kind::Finally]).is_empty() {
+        demand_success_of_long_ones();
+    }
     kill_all();
     let (has_driven, is_whole) =
         STATE.with_borrow(|state| (state.has_started_driver, !state.has_cut_one_short));
@@ -214,9 +230,10 @@ async fn finish(choice: Choice) -> Result<(), String> {
         exempt(skipped, "after-killed");
         last = choice.pick(&commands(&[Kind::Eventually]));
     }
-    if let Some(command) = last.filter(|_| has_driven)
-        && let Err(why) = run_alone(command).await
-    {
+    let Some(command) = last else { return Ok(()) };
+    if !has_driven && !commands(&Kind::DRIVERS).is_empty() {
+        exempt(command, "no-driver");
+    } else if let Err(why) = run_alone(command).await {
         state(command, false, why);
     }
     Ok(())
@@ -227,10 +244,17 @@ async fn run_alone(command: &'static Command) -> Result<(), String> {
     if !start(command).await {
         return Err(format!("the test command {} cannot start: its service is down", command.name));
     }
+    await_end(command).await
+}
+
+/// Waits for the only command that runs. The error says that it has not come to an end.
+async fn await_end(command: &Command) -> Result<(), String> {
     wait_for_all(ALONE_WITHIN).await;
-    let Some((_, late)) = STATE.with_borrow_mut(|state| state.running.pop()) else { return Ok(()) };
+    let output =
+        STATE.with_borrow(|state| state.running.last().map(|(_, late)| late.last_output()));
+    let Some(output) = output else { return Ok(()) };
     let text = format!("the test command {} takes more than {ALONE_WITHIN:?}", command.name);
-    Err(with_output(&text, &late.last_output()))
+    Err(with_output(&text, &output))
 }
 
 /// False: its replica is down or paused.
@@ -244,6 +268,7 @@ async fn start(command: &'static Command) -> bool {
     STATE.with_borrow_mut(|state| {
         state.has_started_driver |= Kind::DRIVERS.contains(&command.kind);
         state.running.push((command, child));
+        state.first_starts_ns.entry(&command.name).or_insert_with(starling_world::now);
     });
     true
 }
@@ -280,6 +305,18 @@ fn collect() {
     }
 }
 
+/// Lets a sweep fail unless some run sees the success of each command that has run for long.
+fn demand_success_of_long_ones() {
+    STATE.with_borrow(|state| {
+        for (command, _) in &state.running {
+            let age_ns = starling_world::now() - state.first_starts_ns[command.name.as_str()];
+            if Duration::from_nanos(age_ns) >= LONG {
+                state_once(Stated::new(&command.name, Demand::Always, None, String::new()));
+            }
+        }
+    });
+}
+
 fn kill_all() {
     for (command, _) in STATE.with_borrow_mut(|state| std::mem::take(&mut state.running)) {
         cut_short(command, "unfinished");
@@ -292,7 +329,8 @@ fn cut_short(command: &Command, reason: &str) {
 }
 
 fn state(command: &Command, holds: bool, details: String) {
-    state_once(Stated::new(&command.name, Demand::NeverFalse, Some(holds), details));
+    let demand = if holds { Demand::Always } else { Demand::NeverFalse };
+    state_once(Stated::new(&command.name, demand, Some(holds), details));
 }
 
 fn exempt(command: &Command, reason: &str) {

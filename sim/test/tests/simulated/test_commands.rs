@@ -99,3 +99,30 @@ fn runs_wait_for_setup_complete_whose_sender_may_end_soon_after_it() {
     project.write("starling.yml", "include: compose.yaml\nantithesis: false");
     project.expect("ECHO=true STAY=999 BROKEN=main/anytime_a sweep --seeds 1..4", 0, &[]);
 }
+
+/// A project without faults whose only template has these commands.
+fn template(commands: &[(&str, &str)]) -> Option<Project> {
+    let project = Project::with_image(&format!("{FILE}faults: none\nduration: 20s"))?;
+    for (name, body) in commands {
+        project.write(&format!("v1/t/{name}"), &format!("#!/bin/sh\n{body}"));
+    }
+    project.shell("chmod +x v1/*/*");
+    Some(project)
+}
+
+#[test]
+fn a_driver_must_end_in_some_run() {
+    for last in ["finally_b", "eventually_b"] {
+        let commands = [("parallel_driver_a", "sleep ${BROKEN:-9}"), (last, "true")];
+        let Some(project) = template(&commands) else { return };
+        project.expect("sweep --seeds 1..4", 0, &[]);
+        project.expect("BROKEN=9999 sweep --seeds 1..4", 4, &["a result of: t/parallel_driver_a"]);
+        project.expect("BROKEN=9999 explore", 1, &["takes more than"]);
+    }
+}
+
+#[test]
+fn a_last_command_runs_in_a_template_without_drivers() {
+    let Some(project) = template(&[("anytime_a", "true"), ("finally_b", "false")]) else { return };
+    project.expect("sweep --seeds 1..2", 1, &["[t/finally_b]"]);
+}
