@@ -85,6 +85,7 @@ pub(crate) enum Doubt {
     SharedData,
     Resent,
     Held,
+    TrustedRestart,
 }
 
 impl Doubt {
@@ -98,6 +99,7 @@ impl Doubt {
             Self::SharedData => "shared-data",
             Self::Resent => "resent",
             Self::Held => "held",
+            Self::TrustedRestart => "trusted-restart",
         }
     }
 
@@ -110,6 +112,7 @@ impl Doubt {
             Self::SharedData => "the test shares its data with the other client",
             Self::Resent => "a resent write may have counted twice, or the test needs its response",
             Self::Held => "the test cannot bear a pause as long as the outage",
+            Self::TrustedRestart => "the test itself asks a trusted service that lost its memory",
         }
     }
 }

@@ -15,7 +15,11 @@ fn notes() -> Option<Project> {
 fn notes_with(keys: &str) -> Option<Project> {
     let file = "
 services:
-  app: { command: python3 -S notes.py serve, ready: 80, environment: [BUG] }
+  app:
+    command: python3 -S notes.py serve
+    ready: 80
+    environment: [BUG]
+    trusted: ${TRUSTED:-false}
 scripts:
   test: { command: 'python3 -S notes.py ${TEST:-note}', environment: [RAW, KEEP, HOST], KEYS }
 ready_timeout: 15s
@@ -39,6 +43,13 @@ fn lost_data_fails_the_carried_test_or_its_repeated_read() {
     assert!(!project.expect("BUG=forgets explore", 1, &parts).contains("unstable"));
     project.expect("BUG=forgets RAW=1 explore", 1, &["The test was held", "not decoded"]);
     project.expect("RAW=1 FAULT=usual MORE=middleboxes explore", 0, &["test:disturbed"]);
+}
+
+#[test]
+fn a_trusted_service_may_lose_its_memory_but_not_mix_up_its_clients() {
+    let Some(project) = notes() else { return };
+    project.expect("TRUSTED=true BUG=forgets explore", 0, &["test:trusted-restart"]);
+    project.expect("TRUSTED=true BUG=one-file FAULT=overtaking explore --fail-fast", 1, &[]);
 }
 
 #[test]

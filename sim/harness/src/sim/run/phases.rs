@@ -18,6 +18,7 @@ use super::work::{PROGRESS_WITHIN, RETRY_PAUSE};
 use crate::machine::ClientNo;
 use crate::run::trial::QUIET_BEFORE_FAULT;
 use crate::run::{Cluster, Workload, lock};
+use crate::sim::describe::role::FileSystem;
 use crate::sim::draw::script::Testing;
 
 /// The phases of a run.
@@ -103,6 +104,11 @@ impl Running {
             time::sleep(QUIET_BEFORE_FAULT.max(shared.settle)).await;
         }
         for node in cluster.stage().node_numbers() {
+            if let Some(relay) = shared.relay.get()
+                && shared.role(node).disk == Some(FileSystem::Lossless)
+            {
+                relay.trust(cluster.node_machine(node));
+            }
             if testing.warm || shared.role(node).spares_first_start {
                 disk::edit(cluster.node_machine(node), Disk::sync_everything);
                 volume::edit_all(cluster.node_machine(node), Disk::sync_everything);

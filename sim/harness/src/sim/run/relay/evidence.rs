@@ -38,6 +38,9 @@ impl Relay {
         {
             return Some(Doubt::Disturbed);
         }
+        if self.since_fault(round, test).iter().any(|one| self.leads_to_restarted(&one.route)) {
+            return Some(Doubt::TrustedRestart);
+        }
         let record = round.record();
         let is_blind = record.is_full() || record.entries.iter().all(|entry| entry.test != test);
         (is_blind || self.has_datagrams()).then_some(Doubt::Unseen)

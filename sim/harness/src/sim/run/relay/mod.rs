@@ -50,6 +50,8 @@ struct State {
     usual: Option<Arc<Round>>,
     /// The faults that have begun, with their times on the tests' clock.
     faults: Vec<(Fault, u64)>,
+    /// The trusted nodes, each with its number of starts before the first fault.
+    trusted: Vec<(MachineId, u32)>,
     is_in_outage: bool,
     may_have_doubled: bool,
     /// The number of reasons to hold the tests, and since when there has been one.
@@ -89,6 +91,18 @@ impl Relay {
         let round = Arc::new(Round::new(Mark(state.rounds.len()), handling, state.usual.clone()));
         state.rounds.push(Arc::clone(&round));
         round
+    }
+
+    /// Notes that the recovery of the node on `id` is not under test.
+    pub(super) fn trust(&self, id: MachineId) {
+        self.state().trusted.push((id, machine::epoch(id)));
+    }
+
+    /// True if `route` leads to a trusted node that has lost its memory.
+    fn leads_to_restarted(&self, route: &Diverted) -> bool {
+        let mut trusted = self.state().trusted.clone().into_iter();
+        trusted
+            .any(|(id, epoch)| machine::ip(id) == route.target.ip() && machine::epoch(id) > epoch)
     }
 
     /// Later rounds are compared with this one.

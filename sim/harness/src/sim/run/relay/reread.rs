@@ -72,6 +72,7 @@ impl Relay {
     /// their data within the time for readiness.
     pub(in crate::sim::run) async fn losses(&self, round: &Round) -> Vec<Loss> {
         let (mut reads, mut backoff) = (last_reads(round), Backoff::within(self.ready_within));
+        reads.retain(|entry| !self.leads_to_restarted(&entry.route));
         loop {
             let mut losses = Vec::new();
             for entry in &reads {
