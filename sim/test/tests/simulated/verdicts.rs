@@ -39,7 +39,7 @@ fn a_correct_server_gets_a_verdict_for_each_outage() {
 #[test]
 fn lost_data_fails_the_carried_test_or_its_repeated_read() {
     let Some(project) = notes() else { return };
-    let parts = ["what it has read is gone", "The test was held", "404"];
+    let parts = ["what it has read is gone", "The test was held", "404", ALL_CHECKED];
     assert!(!project.expect("BUG=forgets explore", 1, &parts).contains("unstable"));
     project.expect("BUG=forgets RAW=1 explore", 1, &["The test was held", "not decoded"]);
     project.expect("RAW=1 FAULT=usual MORE=middleboxes explore", 0, &["test:disturbed"]);

@@ -36,7 +36,11 @@ pub(in crate::run) async fn start_marked(
     mark: Option<Mark>,
 ) -> Option<Child> {
     let ((place, index), caller) = match runner {
-        Runner::Own(program) => return Some(Child::marked(tapped(program), is_reply, mark)),
+        // A stall of a test would look like a wait for the services.
+        Runner::Own(program) if mark.is_some() => {
+            return Some(Child::marked(tapped(program).without_preemption(), is_reply, mark));
+        }
+        Runner::Own(program) => return Some(Child::start(tapped(program), is_reply)),
         Runner::InService(replica, caller) => (*replica, caller.clone()),
     };
     let (started, child) = oneshot::channel();

@@ -1,7 +1,7 @@
 //! Passes the bytes of one connection between a test and a server.
 //!
 //! An HTTP response is kept until it is whole, so that the test sees nothing of one that breaks. A
-//! response that comes slowly is a stream, and is passed on as it arrives. So is any other protocol.
+//! response that comes slowly is a stream, and is passed on as it arrives, as other protocols are.
 
 use std::future::pending;
 use std::io;
@@ -47,6 +47,8 @@ struct Connection {
     response_ns: Option<u64>,
     /// [`broken_connections`] when the exchange began.
     known_breaks: u64,
+    /// The number of faults that had begun when the connection was opened, or last used.
+    known_faults: usize,
 }
 
 enum Event {
@@ -62,6 +64,7 @@ enum Event {
 pub(super) async fn serve(relay: Arc<Relay>, round: Arc<Round>, route: Diverted) {
     let opening = Exchange { began_ns: relay.clock_ns(), ..Exchange::default() };
     let entry = round.add(route, route.target.to_string(), opening);
+    let known_faults = relay.state().faults.len();
     let server = match resend::connect(&relay, &round, &entry).await {
         Ok(server) => server,
         Err(error) => {
@@ -85,6 +88,7 @@ pub(super) async fn serve(relay: Arc<Relay>, round: Arc<Round>, route: Diverted)
         began_ns: starling_world::now(),
         response_ns: None,
         known_breaks: broken_connections(),
+        known_faults,
     };
     if connection.run().await.is_err() {
         system::reset(&connection.test);
@@ -206,6 +210,12 @@ impl Connection {
         if target.is_some() {
             exchange.request = Message::http(Expected::Request);
             exchange.response = Message::http(Expected::Response);
+        }
+        let faults = self.relay.state().faults.len();
+        let may_be_dead = std::mem::replace(&mut self.known_faults, faults) < faults;
+        // A request that is lost there would count as one that may have had its effect.
+        if may_be_dead && target.is_some() && self.is_carrying() {
+            self.drop_server();
         }
         let name = target.map(|target| name_of(without_query(target))).unwrap_or_default();
         self.entry = self.round.add(self.entry.route, name, exchange);
@@ -345,6 +355,7 @@ impl Connection {
 
     fn note_response(&self) {
         let has_break = self.relay.fault_ns().is_some() && broken_connections() > self.known_breaks;
+        self.note_activity(0);
         let mut exchange = self.entry.exchange();
         exchange.responded_ns = Some(self.relay.clock_ns());
         exchange.is_exposed |= has_break || self.relay.is_in_outage();

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::message::{Message, Reading, is_gap, words};
+use super::message::{Message, is_gap, words};
 use crate::run::http::{Expected, Framing};
 use crate::run::steps::protocol::is_tls;
 use crate::symptom;
@@ -107,9 +107,9 @@ impl Exchange {
         self.response.framing == Framing::Rest && usual.is_none_or(is_suspect)
     }
 
-    /// True if an outage may have given it an error that the relay cannot read.
+    /// True if an outage may have cut its stream, or caused an error that the relay cannot read.
     pub(super) fn may_have_failed(&self, usual: Option<&Self>) -> bool {
-        if self.response.reading != Reading::Unread {
+        if self.response.is_whole() {
             return false;
         }
         let is_closed = self.sequel == Sequel::Closed;

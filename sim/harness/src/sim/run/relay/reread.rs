@@ -16,7 +16,10 @@ use crate::plan::rows::Fault;
 /// The most reads of one test that are repeated.
 const READS_MAX: usize = 8;
 /// A test that is silent for this long has slept.
-const PAUSE_NS: u64 = 20_000_000;
+const PAUSE_NS: u64 = 40_000_000;
+/// A test has waited in vain if it is silent for so much longer than usual. It also takes some time
+/// to report a failure.
+const LONGER_NS: u64 = 250_000_000;
 
 /// A read that no longer gets what the test got.
 pub(in crate::sim::run) struct Loss {
@@ -92,7 +95,7 @@ impl Relay {
         let is_longer = round
             .usual
             .as_ref()
-            .is_none_or(|usual| silence_ns(round, test) >= silence_ns(usual, test) + PAUSE_NS);
+            .is_none_or(|usual| silence_ns(round, test) >= silence_ns(usual, test) + LONGER_NS);
         if !is_longer && self.is_request_overtaken() {
             return false;
         }
