@@ -26,5 +26,6 @@ fn each_story_holds_with_each_fault_at_each_step() {
     test.args(["--skip", "each_story", "--nocapture"]).current_dir(&folder);
     let output = test.env("STARLING_SIM", "explore").output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
-    assert_eq!(text.matches("all tried; none fails").count(), 3, "{text}");
+    let passes = |line: &&str| line.contains(" 0 left out;") && line.ends_with("; none fails");
+    assert_eq!(text.lines().filter(passes).count(), 3, "{text}");
 }
