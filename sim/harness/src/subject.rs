@@ -219,7 +219,7 @@ pub trait Exploring<P>: Sync {
     /// The kinds of fault that any node may have.
     fn allowed_kinds(&self) -> Vec<crate::plan::rows::Fault>;
 
-    /// The patterns of repeatable requests that fit none of the `requests` to their nodes, in words.
+    /// The patterns of repeatable requests that fit none of the `requests` to their nodes.
     fn unused_patterns(&self, plan: &P, requests: &[(NodeNo, &str)]) -> Vec<String>;
 
     /// `plan`, with its tests carried through each outage. It has the same run up to its faults.

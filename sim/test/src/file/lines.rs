@@ -1,7 +1,7 @@
 //! Finds a command that was meant as a shell script, with one command on each line.
 //!
-//! No shell runs it, so its later lines are only arguments of the first. Many programs ignore those,
-//! and a test would pass without having run.
+//! No shell runs it, so its later lines are only arguments of the first. Many programs ignore
+//! those, and a test would pass without having run.
 
 use super::node::Node;
 use super::{Context, Read};
