@@ -66,8 +66,8 @@ impl<S: Subject> Cli<'_, S> {
         let has_no_new_data = calm.tests.has_no_new_data;
         let wanted = Wanted { warm: &coverage, nodes: &nodes, has_no_new_data };
         if wanted.hides_losses() {
-            let what = "lost writes, since each run of the tests writes the same data: let them \
-                        make new ids, or allow first_start";
+            let what = "lost writes that only repeat the data of the warm-up, since each run of \
+                        the tests sends the same: let them make new ids, or allow first_start";
             search.results.note_gap(Gap::Other(what.to_owned()));
         }
         let first_run = subject.first_run(&trial);

@@ -66,7 +66,7 @@ fn each_kind_of_fault_finds_its_mistake_and_replays() {
     ] {
         let parts = [sentence, " 0 left out", "left out   the kinds of fault"];
         let text = project.expect(&format!("ONLY={kind} BUG={bug} explore -v"), 1, &parts);
-        assert!(text.split_once("like this").unwrap().1.contains(sentence), "{text}");
+        assert!(text.split_once("\nfailed ").unwrap().1.contains(sentence), "{text}");
         assert!(!text.contains("unstable"), "{text}");
     }
 }

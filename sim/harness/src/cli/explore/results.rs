@@ -228,7 +228,6 @@ impl<'a, S: Subject> Results<'a, S> {
         }
         let mut paragraphs = Vec::from_iter(self.groups.iter().map(|group| self.paragraph(group)));
         paragraphs.extend(self.known.lines().map(|line| format!("known      {line}")));
-        paragraphs.extend(self.reservations());
         if let Some(why) = untested(coverage) {
             paragraphs.push(format!("FAILED     {why}"));
             // Else the file for CI would show a green search.
@@ -250,7 +249,11 @@ impl<'a, S: Subject> Results<'a, S> {
             summary.insert_str(0, "interrupted: ");
         }
         self.print_counts();
-        paragraphs.iter().for_each(|paragraph| output::line(paragraph));
+        // A terminal shows its last lines, and a page its first.
+        for paragraph in self.reservations().iter().chain(&paragraphs) {
+            output::line(paragraph);
+        }
+        paragraphs.extend(self.reservations());
         self.write_all(trial, coverage, &summary, paragraphs)?;
         output::line(&format!(
             "time       {:.1} s with {jobs} at once, and {:.2} CPU s for a branch",
