@@ -7,6 +7,7 @@ import sys
 import time
 
 BUG = os.environ.get("BUG")
+JAMMED = []
 
 
 def save(name, text):
@@ -30,13 +31,15 @@ def work(name, delay):
 
 def handle(method, route, name, text):
     name = "all" if BUG == "one-file" else name
+    if JAMMED:
+        return 503, ""
     if route == "echo":
         save(name, text)
     elif method == "PUT":
-        if BUG == "locks":
+        if BUG in ("locks", "jams"):
             os.mkdir(f"/data/lock-{name}")
         save(name, text)
-        if BUG == "locks":
+        if BUG in ("locks", "jams"):
             os.rmdir(f"/data/lock-{name}")
         return 200, "saved"
     elif route == "new":
@@ -65,6 +68,8 @@ def respond(peer):
         try:
             status, body = handle(method, *path.split("/")[1:])
         except OSError:
+            if BUG == "jams":
+                JAMMED.append(path)
             status, body = 500, ""
         head = f"HTTP/1.1 {status} X\r\nContent-Length: {len(str(body))}" if version else status
         peer.sendall(f"{head}\r\n\r\n{body}".encode())

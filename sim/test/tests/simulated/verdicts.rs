@@ -63,6 +63,8 @@ fn a_key_turns_the_carrying_off() {
 fn a_resent_request_must_succeed() {
     let Some(project) = notes() else { return };
     project.expect("BUG=locks explore --fail-fast", 1, &["was resent, and got `500"]);
+    // The resent request breaks the whole server, and so the control run too.
+    project.expect("BUG=jams explore --fail-fast", 1, &["was resent, and got `503"]);
 }
 
 #[test]

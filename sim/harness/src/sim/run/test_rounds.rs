@@ -216,7 +216,7 @@ impl Shared {
             let (own, test) = (&rounds[lane], cause.test());
             let (doubt, controls) = controls(&rounds, lane, &cause);
             for handlings in controls {
-                if !self.passes_control(handlings, lane, own, &mut cause).await {
+                if !self.survives_control(handlings, lane, own, &mut cause).await {
                     // A read that changes by itself takes nothing from a test that has passed.
                     match cause {
                         Cause::Failure(_) => self.exempt_test(test, doubt),
@@ -235,8 +235,8 @@ impl Shared {
         }
     }
 
-    /// Runs one control. Of the losses in `cause`, only those remain that it does not have too.
-    async fn passes_control(
+    /// Runs one control. False: it explains `cause`. Of losses, it removes those that it has too.
+    async fn survives_control(
         &self,
         control: Control,
         lane: usize,
@@ -254,7 +254,7 @@ impl Shared {
             }
         };
         if rounds.iter().any(|one| one.failure.is_some()) {
-            return false;
+            return rounds[lane].round.has_failed_untreated();
         }
         let Cause::Losses(losses, age) = cause else { return true };
         time::sleep(*age).await;

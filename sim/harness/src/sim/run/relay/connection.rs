@@ -311,11 +311,12 @@ impl Connection {
         }
     }
 
-    /// Before a response: holds or stops a round that asks for it. Returns what that imitates.
+    /// Before a good response: holds or stops a round that asks for it. Returns what it imitates.
     async fn interfere(&mut self) -> Treatment {
-        if let Handling::StopAfter(responses) = self.round.handling
-            && !self.entry.with_usual(Exchange::has_failed)
-        {
+        if self.entry.with_usual(Exchange::has_failed) {
+            return Treatment::default();
+        }
+        if let Handling::StopAfter(responses) = self.round.handling {
             self.round.record().responses += 1;
             if self.round.record().responses > responses {
                 self.drop_server();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Relay;
 use super::exchange::{Exchange, Treatment};
 use super::message::Words;
-use super::round::{Entry, Round};
+use super::round::{Entry, Handling, Round};
 use crate::plan::rows::Fault;
 use crate::report::steps::Doubt;
 use crate::run::lock;
@@ -94,6 +94,15 @@ impl Round {
         }
         let is_treated = |entry: &Arc<Entry>| entry.exchange().treatment != Treatment::default();
         self.requests().iter().any(is_treated).then_some(Doubt::Held)
+    }
+
+    /// True for an imitation that has met an error before it could imitate anything. Its failure
+    /// then shows that the system is broken, and explains no other.
+    pub(in crate::sim::run) fn has_failed_untreated(&self) -> bool {
+        let entries = self.record().entries.clone();
+        matches!(self.handling, Handling::Imitate(_))
+            && self.treatment().is_none()
+            && entries.iter().any(|entry| entry.with_usual(Exchange::has_failed))
     }
 
     /// True if no request has looked at the effect of a write that got a stand-in.
