@@ -156,3 +156,23 @@ faults: [power_loss, '${SIGN}first_start']"#;
     let text = project.expect("SIGN= explore", 1, &[": first_start: web loses its power"]);
     assert!(text.find("first run") < text.find("FAILED"), "{text}");
 }
+
+/// The test runs as `"$@"` in the script `shell`.
+fn wrapped(shell: &str) -> Option<Project> {
+    let project = notes_with("entrypoint: bash test.sh")?;
+    project.write("test.sh", shell);
+    Some(project)
+}
+
+#[test]
+fn an_inconclusive_exit_code_is_exempt_until_the_test_is_carried() {
+    let Some(project) = wrapped("\"$@\" || exit 75") else { return };
+    project.expect("BUG=one-file FAULT=overtaking explore", 0, &["test:inconclusive"]);
+    project.expect("BUG=forgets explore", 1, &["The test was held", "exit code 75"]);
+}
+
+#[test]
+fn a_test_that_also_uses_udp_is_unseen() {
+    let Some(project) = wrapped("echo > /dev/udp/app/9; \"$@\"") else { return };
+    project.expect("BUG=one-file FAULT=overtaking explore", 0, &["test:unseen"]);
+}
