@@ -36,6 +36,7 @@ mod paths;
 mod policies;
 mod ports;
 mod prometheus;
+mod queues;
 mod recovery;
 mod releases;
 mod ring;
