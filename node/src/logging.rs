@@ -6,6 +6,7 @@
 //! `trace`. No line contains a key's value.
 
 use std::io::{self, IsTerminal, stderr};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::Layer;
@@ -17,13 +18,28 @@ use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
 
 use crate::config::{Log, LogFormat, LogLevel};
 
-/// Starts logging to stderr.
+/// Lines that were dropped because stderr did not take them.
+pub(crate) static DROPPED_LINES: AtomicU64 = AtomicU64::new(0);
+
+pub(crate) fn dropped_lines() -> u64 {
+    DROPPED_LINES.load(Ordering::Relaxed)
+}
+
+/// Starts logging to stderr. A thread that logs waits until stderr has taken its line.
 ///
 /// # Errors
 /// If logging was started before. Nothing changes then.
 pub fn init(log: &Log) -> Result<(), TryInitError> {
+    init_with(log, stderr)
+}
+
+/// [`init`] with a `writer` that passes lines on to stderr.
+pub(crate) fn init_with<W>(log: &Log, writer: W) -> Result<(), TryInitError>
+where
+    W: for<'a> fmt::MakeWriter<'a> + Send + Sync + 'static,
+{
     let colours = stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-    tracing_subscriber::registry().with(layer(log, stderr, colours)).try_init()
+    tracing_subscriber::registry().with(layer(log, writer, colours)).try_init()
 }
 
 fn layer<W>(log: &Log, writer: W, colours: bool) -> Box<dyn Layer<Registry> + Send + Sync>

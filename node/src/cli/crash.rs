@@ -59,6 +59,7 @@ fn end(panic: &PanicHookInfo<'_>, folder: &Path, names: &Names) {
         Ok(path) => tracing::error!(report = %path.display(), "a crash report was written"),
         Err(error) => tracing::error!(%error, "no crash report can be written"),
     }
+    super::log_queue::flush();
     std::process::abort();
 }
 

@@ -31,6 +31,7 @@ mod init;
 mod keys;
 mod list;
 mod lock;
+mod log_queue;
 mod node_file;
 mod node_url;
 mod paths;

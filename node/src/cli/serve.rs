@@ -4,11 +4,10 @@ use std::io::{self, Read};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 
-use super::{Exit, Failure, block_on, block_on_threads, config, crash};
+use super::{Exit, Failure, block_on, block_on_threads, config, crash, log_queue};
 use crate::config::address::HostPort;
 use crate::config::{CLUSTER_ID, Config};
 use crate::domain::membership::ClusterId;
-use crate::logging;
 use crate::node::{Invocation, Node};
 use crate::runtime::{net, signal, task, time};
 
@@ -47,10 +46,16 @@ pub(super) fn run(args: &Args, role: Role) -> Result<Exit, Failure> {
     }
     let command = start_command(role, &args.config);
     let invocation = Invocation { gossip_secret, cluster_id: configured_cluster_id()?, command };
-    logging::init(&config.log).map_err(|error| Failure::unavailable(error.to_string()))?;
+    log_queue::start(&config.log).map_err(|error| Failure::unavailable(error.to_string()))?;
     crash::end_after_panics(&config);
     let threads = config.threads;
-    block_on_threads(threads, serve(config, invocation, args.stop_with_stdin))?
+    let ended = block_on_threads(threads, serve(config, invocation, args.stop_with_stdin));
+    let is_flushed = log_queue::flush();
+    match ended? {
+        // To print it would keep the process from ending.
+        Err(failure) if !is_flushed => Ok(failure.exit),
+        ended => ended,
+    }
 }
 
 async fn serve(
