@@ -49,11 +49,31 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
                 false => counted(config.ring_names().len() as u64, "member"),
             };
             let own = &config.node;
-            format!("{} is valid: node {own} of cluster {cluster}, {place}\n", path.display())
+            let warning = block_on(async { Ok(certificate_warning(&config).await) })?;
+            let warning = warning.map(|text| format!("warning: {text}\n")).unwrap_or_default();
+            format!(
+                "{} is valid: node {own} of cluster {cluster}, {place}\n{warning}",
+                path.display()
+            )
         }
     };
     print(&text)?;
     Ok(Exit::Ok)
+}
+
+/// What is wrong with the certificate of `config`. That is no error of the file: the certificate
+/// may be issued or renewed before the node starts.
+async fn certificate_warning(config: &Config) -> Option<String> {
+    let (path, key) = (&config.security.certificate, &config.security.key);
+    if path.as_os_str().is_empty() {
+        return None;
+    }
+    match secrets::read_certificate(path.clone(), key.clone()).await {
+        Ok(read) => {
+            Some(format!("the certificate {} {}", path.display(), secrets::warning_of(&read)?))
+        }
+        Err(error) => Some(error.to_string()),
+    }
 }
 
 /// Reads the configuration file at `path`. Variables of the environment override its settings, and

@@ -24,6 +24,7 @@ use crate::domain::access::secret::{FILE_BYTES_MAX, Secret, Secrets, SecretsErro
 use crate::domain::shell;
 use crate::runtime::fs::{File, OpenMode};
 use crate::runtime::{task, time};
+use crate::tls::validity::Validity;
 use crate::tls::{self, OwnCertificate, OwnCertificateError, Tls};
 
 /// Highest number of bytes in the file of a certificate, or of its key.
@@ -143,6 +144,9 @@ impl CurrentSecrets {
                     );
                 }
                 let first = read_certificate(certificate.clone(), key.clone()).await?;
+                if let Some(warning) = warning_of(&first) {
+                    tracing::warn!("the certificate {} {warning}", certificate.display());
+                }
                 let read_again = move || read_certificate(certificate.clone(), key.clone());
                 Some(publish("the certificate", first, read_again))
             }
@@ -173,6 +177,16 @@ impl CurrentSecrets {
     /// Returns the secrets at this moment. `None`: the node has no secret file.
     pub fn get(&self) -> Option<Arc<Secrets>> {
         self.published.as_ref().map(|published| published.borrow().clone())
+    }
+
+    /// The dates of the operator's own certificate.
+    pub(crate) fn certificate_validity(&self) -> Option<Validity> {
+        self.own_certificate.as_ref()?.borrow().validity()
+    }
+
+    /// What is wrong with those dates now, such as "expires in 3 days".
+    pub(crate) fn certificate_warning(&self) -> Option<String> {
+        warning_of(&self.own_certificate.as_ref()?.borrow())
     }
 
     /// What encrypts the connections of the node. `None`: it has no secret file.
@@ -248,8 +262,13 @@ pub(crate) fn redacted(path: &Path) -> String {
     }
 }
 
+/// What is wrong with the dates of `certificate` now.
+pub(crate) fn warning_of(certificate: &OwnCertificate) -> Option<String> {
+    certificate.validity()?.warning(time::wall_clock_ms() / 1_000)
+}
+
 /// Reads the operator's own certificate and its key.
-async fn read_certificate(
+pub(crate) async fn read_certificate(
     certificate: PathBuf,
     key: PathBuf,
 ) -> Result<OwnCertificate, SecretFileError> {

@@ -39,6 +39,8 @@ mod handshakes;
 mod own_certificate;
 mod provider;
 mod stream;
+#[doc(hidden)]
+pub mod validity;
 mod verify;
 
 use std::io;

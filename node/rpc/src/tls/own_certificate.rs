@@ -13,6 +13,7 @@ use rustls::{Error, InconsistentKeys};
 use sha2::{Digest, Sha256};
 
 use super::provider::provider;
+use super::validity::Validity;
 
 /// A certificate with its key, and the certificates of those that signed it.
 #[derive(Debug)]
@@ -41,6 +42,13 @@ pub enum OwnCertificateError {
 }
 
 impl OwnCertificate {
+    /// The dates of the certificate of the chain that expires first.
+    #[doc(hidden)]
+    pub fn validity(&self) -> Option<Validity> {
+        let all = self.with_key.cert.iter().filter_map(|certificate| Validity::of(certificate));
+        all.min_by_key(|validity| validity.until_s)
+    }
+
     /// Reads the contents of two PEM files. The first one begins with the node's certificate.
     ///
     /// # Errors
