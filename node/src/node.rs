@@ -255,6 +255,7 @@ impl Node {
         let replica = start_replica(&config, &engine, &ring, &holdings, policies.base()).await?;
         policies.apply(&replica, &ring).await;
         engine.hold_reserve().await;
+        engine.watch_disk();
         if let Err(error) = engine.change_watermarks(|_| {}).await {
             tracing::debug!(%error, "the watermarks are saved with their next change");
         }

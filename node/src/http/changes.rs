@@ -180,7 +180,7 @@ pub async fn progress(State(app): State<Arc<App>>) -> Json {
             datacenter: node.map(|node| view.ring().member(node).datacenter.clone()),
             leaves: !owners.contains(&&*name),
             answers: moves.is_some(),
-            stalled: conditions.remove(&name).and_then(|told| told.log_stalled),
+            stalled: conditions.remove(&name).and_then(|told| told.log_stalled.or(told.disk_low)),
             then: node.map_or(0, |node| view.ring().replicas_held(node).into()),
             moves: moves.map(|moves| api::Moves {
                 ring: moves.ring.number.into(),

@@ -275,6 +275,7 @@ impl Replica {
     ) -> Result<Ticket, Refusal> {
         self.note_stamp(key, &object);
         let _allowed = self.policies.allow_store(key.bucket())?;
+        self.engine.claim_space(key, None, &object)?;
         let ticket = self.engine.put_hint(owner, key, object.clone(), self.engine.hint_now_ms())?;
         if event::ARE_READ {
             for sibling in object.siblings() {

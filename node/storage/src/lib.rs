@@ -15,6 +15,7 @@
 //! | `engine` | opening, reading, writing, closing: the interface |
 //! | `commits` | pending batches, tickets, the log writer |
 //! | `tree` | memtables, tables, flushes, room in memory |
+//! | `disk_watch` | a disk that hangs, is nearly full, or has lost the files |
 //! | `verified` | unverified ranges, damage, what is kept of it |
 //! | `quarantine` | damaged tables and discarded values, kept for an operator |
 //! | `watermarks` | which tombstones were collected |
@@ -57,6 +58,7 @@ pub mod checkpoint;
 mod cluster_file;
 mod commits;
 mod compaction;
+mod disk_watch;
 mod engine;
 mod error;
 pub mod fsck;

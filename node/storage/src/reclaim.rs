@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use super::Engine;
+use super::shared::Shared;
 
 impl Engine {
     /// Frees the space of removed keys if they take a quarter of the tables: merges all tables into
@@ -28,16 +29,12 @@ impl Engine {
     /// Has all that is stored now merged into one level, and the log cut. False: the engine closes.
     #[doc(hidden)]
     pub async fn begin_compaction(&self) -> bool {
-        // The open segment is never removed, and holds the values that were written last.
-        self.shared.commits.wants_segment.store(true, Ordering::Release);
-        // The markers of the removed keys have to be in tables too.
-        while self.shared.tree.seal_now().is_none() {
+        while !self.shared.try_begin_compaction() {
             if self.shared.commits.is_closing() {
                 return false;
             }
             self.shared.tree.flushed().await;
         }
-        self.shared.tree.begin_reclaiming();
         true
     }
 
@@ -45,5 +42,19 @@ impl Engine {
     #[doc(hidden)]
     pub fn is_compaction_due(&self) -> bool {
         self.shared.tree.is_reclaiming()
+    }
+}
+
+impl Shared {
+    /// [`Engine::begin_compaction`]. False: too many memtables wait to become tables.
+    pub(super) fn try_begin_compaction(&self) -> bool {
+        // The open segment is never removed, and holds the values that were written last.
+        self.commits.wants_segment.store(true, Ordering::Release);
+        // The markers of the removed keys have to be in tables too.
+        let is_sealed = self.tree.seal_now().is_some();
+        if is_sealed {
+            self.tree.begin_reclaiming();
+        }
+        is_sealed
     }
 }

@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use super::Options;
 use super::commits::group_commit::{Urgency, record_bytes_max};
 use super::commits::{Commits, Ticket};
+use super::disk_watch::Headroom;
 use super::error::WriteError;
 use super::hints::{HintStore, Hints, Update};
 use super::log::replay::Segment;
@@ -66,6 +67,7 @@ pub(super) struct Shared {
     pub(super) tree: Arc<Tree>,
     pub(super) hints: HintStore,
     pub(super) verification: Verification,
+    pub(super) headroom: Headroom,
     pub(super) witness: Witness,
     written_since_refused: AtomicU64,
     /// True once the folder is free: another process may have it.
@@ -86,6 +88,7 @@ impl Shared {
             verification: Verification::new(commits.clone(), tree.clone()),
             commits,
             tree,
+            headroom: Headroom::default(),
             witness: Witness::default(),
             written_since_refused: AtomicU64::new(0),
             has_ended: AtomicBool::new(false),

@@ -45,6 +45,8 @@ events! {
     BatchHurried { _, batch: u64 } "ends a batch early: a caller waits for it";
     BatchWritten { _, batch: u64 } "wrote a batch";
     DamageFound { first: Token, last: Token } "finds damage in a range of its keys";
+    DiskHung "finds that its disk hangs";
+    DiskLow { _, free: u64 } "takes no new values: {free} bytes of its disk are free";
     KeptWriteDropped { key: Token } "drops a write of {key} that it kept apart";
     KeptWriteRefused { key: Token } "has no room to keep a write of {key} apart";
     KeptWriteRemoved { key: Token } "drops a kept write of {key}: its partition was removed";

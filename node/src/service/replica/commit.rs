@@ -56,6 +56,7 @@ impl Replica {
             true => None,
             false => Some(self.policies.allow_store(key.bucket())?),
         };
+        self.engine.claim_space(key, before, after)?;
         let tree = self.partitions.change(key, before, after, recent_at, access)?;
         let ticket = self.engine.write(Write { key, object: after, urgency, written_since })?;
         if after.is_register() {

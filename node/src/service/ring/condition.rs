@@ -14,7 +14,7 @@ use crate::service::calls;
 use crate::service::overview::KeptHints;
 
 /// A disk that hangs must not hold up the report.
-const SPACE_WITHIN: Duration = Duration::from_millis(200);
+pub(crate) const SPACE_WITHIN: Duration = Duration::from_millis(200);
 
 /// A disk with less room counts as full, although its log has not failed yet.
 const FULL_BELOW_BYTES: u64 = 1 << 20;
@@ -31,6 +31,8 @@ pub(crate) struct Condition {
     pub(crate) log_stalled: Option<String>,
     /// `None`: unknown.
     pub(crate) free_bytes: Option<u64>,
+    /// Why it takes no new values, although it takes deletes.
+    pub(crate) disk_low: Option<String>,
     /// It got SIGTERM, and lingers.
     pub(crate) is_stopping: bool,
     /// The hints that it keeps. The report has this field already.
@@ -44,7 +46,10 @@ impl Condition {
     /// Why the node takes no writes, or is about to take none.
     pub(super) fn why_no_writes(&self) -> Option<&str> {
         let is_full = self.free_bytes.is_some_and(|free| free < FULL_BELOW_BYTES);
-        self.log_stalled.as_deref().or(is_full.then_some("its disk is full"))
+        self.log_stalled
+            .as_deref()
+            .or(is_full.then_some("its disk is full"))
+            .or(self.disk_low.as_deref())
     }
 }
 
@@ -81,6 +86,7 @@ impl RingKeeper {
         Condition {
             log_stalled: self.replica.engine().stats().stalled.map(|reason| reason.to_string()),
             free_bytes: space.ok().and_then(Result::ok).map(|space| space.free),
+            disk_low: self.replica.engine().why_no_new_values(),
             is_stopping: self.is_stopping.load(Ordering::Relaxed),
             hints: self.kept_hints(),
             stuck_links: self.stuck_links(),

@@ -117,6 +117,14 @@ pub(crate) struct Pending {
     closing: bool,
     /// Why the log cannot be written; `None`: it can.
     stalled: Option<Arc<str>>,
+    /// How the disk hangs; `None`: it does not.
+    pub(crate) hung: Option<Arc<str>>,
+    /// Which file of the log is gone, in words.
+    pub(crate) missing_file: Option<Arc<str>>,
+    /// True while the log writer waits for the disk.
+    pub(super) is_syncing: bool,
+    /// A moving average of the time of a sync.
+    pub(crate) smoothed_sync: Duration,
     reserve: Reserve,
     /// The node leaves the ring.
     pub(crate) is_leaving: bool,
@@ -147,6 +155,10 @@ impl Pending {
             wakes_writer: false,
             closing: false,
             stalled: None,
+            hung: None,
+            missing_file: None,
+            is_syncing: false,
+            smoothed_sync: Duration::ZERO,
             is_leaving: false,
             reserve: if options.reserve_bytes > 0 { Reserve::Starting } else { Reserve::Held },
             bytes_since_cut: segments.iter().map(|segment| segment.bytes).sum(),
@@ -177,7 +189,7 @@ impl Pending {
         if self.closing {
             return Err(WriteError::Closed);
         }
-        if let Some(reason) = self.stalled.as_ref().or(full) {
+        if let Some(reason) = self.missing_file.as_ref().or(self.stalled.as_ref()).or(full) {
             return Err(WriteError::Stalled { reason: reason.clone() });
         }
         let limit = self.options.record_bytes_max;
@@ -322,7 +334,8 @@ impl Pending {
     }
 
     pub(crate) fn backlog(&self) -> Backlog {
-        if self.closing || self.full_disk().is_some() {
+        let is_stuck = self.hung.is_some() || self.missing_file.is_some();
+        if self.closing || self.full_disk().is_some() || is_stuck {
             Backlog::Refused
         } else if self.is_behind() {
             Backlog::Large
@@ -353,7 +366,25 @@ impl Pending {
         stats.syncs = self.syncs;
         stats.last_sync = self.last_sync;
         stats.sync_times = self.sync_times;
-        stats.stalled = self.stalled.as_ref().or(self.full_disk()).cloned();
+        stats.stalled = self.trouble().cloned();
+    }
+
+    /// Why no write can be expected to become durable now.
+    pub(crate) fn trouble(&self) -> Option<&Arc<str>> {
+        let failure = self.missing_file.as_ref().or(self.stalled.as_ref());
+        failure.or(self.full_disk()).or(self.hung.as_ref())
+    }
+
+    /// The number of the sync that the log writer waits for.
+    pub(crate) fn sync_under_way(&self) -> Option<u64> {
+        self.is_syncing.then_some(self.syncs)
+    }
+
+    /// Has an idle log write an empty batch, to learn how long a sync takes.
+    pub(crate) fn probe(&mut self) {
+        if !self.has_work() && self.stalled.is_none() {
+            self.follow(self.open.number - 1);
+        }
     }
 
     /// Why the log cannot be written; `None`: it can.
@@ -443,7 +474,9 @@ impl Pending {
         self.batches_done += 1;
         self.syncs += 1;
         self.records_done += u64::from(batch.records);
+        self.is_syncing = false;
         self.last_sync = written.took;
+        self.smoothed_sync = (self.smoothed_sync * 7 + written.took) / 8;
         self.sync_times.record(written.took);
         match self.segments.back_mut() {
             Some(segment) if segment.number == written.segment => segment.bytes += written.bytes,
@@ -461,6 +494,7 @@ impl Pending {
 
     pub(super) fn stall(&mut self, reason: String) -> bool {
         self.syncs += 1;
+        self.is_syncing = false;
         self.stalled.replace(reason.into()).is_none()
     }
 }
@@ -472,6 +506,14 @@ impl Pending {
         let at = self.segments.iter().rposition(|segment| segment.first_batch <= through + 1)?;
         let before = self.segments.range(..at).copied().collect();
         Some((before, self.segments[at]))
+    }
+
+    /// The numbers of the oldest and the newest segment.
+    pub(crate) fn outer_segments(&self) -> Vec<u64> {
+        let outer = self.segments.front().into_iter().chain(self.segments.back());
+        let mut numbers: Vec<u64> = outer.map(|segment| segment.number).collect();
+        numbers.dedup();
+        numbers
     }
 
     pub(super) fn released(&mut self, number: u64) {

@@ -157,6 +157,7 @@ async fn persist<D: Device>(
     loop {
         let path = log.path();
         let started = time::now();
+        commits.lock().is_syncing = true;
         let Err(error) = log.write(batch).await else {
             if has_stalled {
                 event::LogRecovered { batch: batch.number }.note();

@@ -102,6 +102,18 @@ pub(super) fn pick_highest(levels: &[Vec<TableSummary>]) -> Option<Job> {
     }
 }
 
+/// Cuts `job` down to its first upper table, unless the disk `has_room` for a copy of all of them.
+/// They stay until the job ends. Tables of level 0 overlap, so they are never taken apart.
+pub(super) fn fit(job: Job, levels: &[Vec<TableSummary>], has_room: impl Fn(u64) -> bool) -> Job {
+    match levels[job.from].first() {
+        Some(table) if job.from > 0 && !has_room(size(&levels[job.from])) => {
+            let lower = overlapping(&levels[job.to], &table.first, &table.last);
+            Job { upper: vec![table.id], lower, ..job }
+        }
+        Some(_) | None => job,
+    }
+}
+
 /// Returns the tables of level 0 in the slice of `table`. One that spans several slices brings them
 /// all in: an older table that stayed in level 0 would hide the merged versions of its keys.
 fn slice_of(level0: &[TableSummary], table: &TableSummary, slices: Slices) -> Vec<TableSummary> {
@@ -300,6 +312,9 @@ mod tests {
         assert_eq!(pick_highest(&all), job(0, 5, &[11, 10], &[3, 4]));
         all[0].clear();
         assert_eq!(pick_highest(&all), job(5, LAST, &[3, 4], &[1, 2]));
+        let within = |room| pick_highest(&all).map(|job| fit(job, &all, |bytes| bytes <= room));
+        assert_eq!(within(2 * MIB), pick_highest(&all));
+        assert_eq!(within(MIB), job(5, LAST, &[3], &[1]));
         all[5].clear();
         assert_eq!(pick_highest(&all), None);
         assert_eq!(pick_highest(&levels(vec![(0, flushed(7..8))])), job(0, LAST, &[7], &[]));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 
 use super::pace::Pace;
-use super::picker::{Job, Level0, TableSummary, pick, pick_highest};
+use super::picker::{Job, Level0, TableSummary, fit, pick, pick_highest};
 use crate::log::append::Device;
 use crate::manifest::edit::{Change, LEVELS};
 use crate::table::{Origin, Spec, TableError, TableWriter};
@@ -62,7 +62,10 @@ pub(crate) async fn run<D: Device>(store: &Store<D>) {
         let bytes = shared.options.memtable_bytes;
         let level0 = Level0 { slices: version.slices(bytes), depth: version.level0_depth(bytes) };
         let usual = pick(&tables, level0, if is_deep { 1 } else { bytes }, &last_merged);
-        let highest = || pick_oldest(&version, tables.clone(), reclaim?);
+        let highest = || {
+            let job = pick_oldest(&version, tables.clone(), reclaim?)?;
+            Some(fit(job, &tables, |bytes| shared.headroom.has_room_for(bytes)))
+        };
         let Some(job) = usual.or_else(highest) else {
             drop(version);
             if let Some(through) = reclaim {

@@ -12,6 +12,12 @@ use starling_domain::object::Object;
 use starling_runtime::rare;
 
 impl Tree {
+    /// The number of the flush that writers have to wait for. `None`: memory has room.
+    pub(crate) fn awaited_flush(&self) -> Option<u64> {
+        let memory = self.lock();
+        memory.is_full().then_some(memory.work.flushes)
+    }
+
     /// Waits until there is room for writes, or the engine closes. A write that comes then is
     /// rarely refused for want of [memory](WriteError::Overloaded) or of a
     /// [log](WriteError::PendingFull) that keeps up.

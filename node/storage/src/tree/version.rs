@@ -262,7 +262,7 @@ impl View {
     }
 
     /// The weight of all sealed memtables, in bytes.
-    pub(super) fn sealed_bytes(&self) -> u64 {
+    pub(crate) fn sealed_bytes(&self) -> u64 {
         self.sealed.iter().map(|sealed| sealed.memtable.bytes()).sum()
     }
 }
