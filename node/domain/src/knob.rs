@@ -46,6 +46,8 @@ pub const KEY_LOCKS: Knob = Knob::new(event::RareFewLocks::NAME, 1, 4);
 pub const COLLECTION_KEYS: Knob = Knob::new(event::RareSmallCollections::NAME, 3, 8);
 /// The deleted and expiring keys that a node remembers. It finds the others by scans.
 pub const CANDIDATES: Knob = Knob::new(event::RareFewCandidates::NAME, 4, 12);
+/// The bytes of the rounds that wait for their second survey.
+pub const ROUNDS_BYTES: Knob = Knob::new(COLLECTION_KEYS.name, 32 << 10, 64 << 10);
 /// The partitions in one message.
 pub const PARTITIONS: Knob = Knob::new(event::RareFewPartitions::NAME, 2, 7);
 /// The bytes in a page of a listing.
@@ -64,6 +66,9 @@ pub const EXCHANGE_HASHES: Knob = Knob::new(event::RareFewHashes::NAME, 128, 256
 /// The knobs of anti-entropy.
 pub const OF_EXCHANGES: &[Knob] =
     &[PARTITIONS, SHORTCUTS, LEAF_KEYS, EXCHANGE_KEYS, EXCHANGE_BYTES, EXCHANGE_HASHES];
+
+/// The knobs of the background work that must keep up with writes.
+pub const OF_BACKLOGS: &[Knob] = &[COLLECTION_KEYS, CANDIDATES];
 
 /// The knobs that multiply round trips. The documented times do not allow for that on slow links.
 pub const OF_MESSAGES: &[Knob] = &[PARTITIONS, LISTING_BYTES, EXCHANGE_KEYS, EXCHANGE_BYTES];

@@ -30,6 +30,7 @@ events! {
     CollectorChanged { partition: u32 } "now drives the collection in partition {partition}";
     ExchangeShallow { partition: u32, with: Member }
         "left recent writes out of an exchange with {with}";
+    OverflowScanned { partition: u32 } "scans partition {partition} for deleted keys";
     PartitionCompared { partition: u32, with: Member } "compared partition {partition} with {with}";
     ProtectionSentBack { key: Token } "sends {key} back for the protection of its actors";
     RangeCompared { first: Token, last: Token } "compared an unverified range with other replicas";

@@ -2,15 +2,19 @@
 //! partitions of which it is the first home replica.
 //!
 //! Writes report them, and so do the scans that build trees. So no search is needed, and a
-//! partition without such keys costs nothing. At most [`KEYS_MAX`] keys are remembered. For the
-//! rest, only their partitions are, and those are scanned again once one of those keys is due
-//! and no remembered one is. Keys that expire later leave a quarter of the room to those that are
-//! due, so that many long TTLs hold up no collection.
+//! partition without such keys costs nothing. At most [`KEYS_MAX`] keys are remembered. Keys that
+//! expire later leave a quarter of the room to those that are due, so that many long TTLs hold up
+//! no collection. A key leaves the list when a round takes it, and returns if that round fails.
+//!
+//! The rest are only counted, by partition and by the time at which they are due. A partition is
+//! scanned at once when an eighth of its keys are due, so a scan reads about eight keys for each
+//! one that it finds, at any rate of writes. Partitions with fewer take turns in the background.
 //!
 //! This list only tells where to look. Whether a key is collectable is checked in the data.
 
 use std::collections::BTreeMap;
 
+use super::unlisted::Unlisted;
 use crate::event;
 use crate::key::Key;
 use crate::knob;
@@ -20,17 +24,38 @@ use starling_runtime::mutant;
 /// Most keys that are remembered. Each takes about 100 bytes and its name.
 pub const KEYS_MAX: usize = 32_768;
 
+/// A partition is worth a scan if one of so many of its keys is due.
+const SCAN_SHARE: u64 = 8;
+
 /// Keys that are, or will be, collectable.
 #[derive(Clone, Debug, Default)]
 pub struct Candidates {
     /// For each partition and key: time from which on it is collectable, in Unix milliseconds.
     collectable_at_ms: BTreeMap<(u32, Key), u64>,
-    /// Partitions with keys that did not fit, and when the first of those is collectable.
-    more: BTreeMap<u32, u64>,
+    /// Partitions with keys that did not fit.
+    more: BTreeMap<u32, Unlisted>,
     /// The time of the last search; `None`: there was none, and all keys count as due.
     now_ms: Option<u64>,
     /// The partition that was scanned again last. They take turns.
     scanned: Option<u32>,
+}
+
+/// The keys of one partition that are due, and not in the list.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Overflow {
+    /// The partition.
+    pub partition: u32,
+    /// An estimate of their number.
+    pub due: u64,
+}
+
+impl Overflow {
+    /// True if they are worth a scan of the partition, which has so many `keys`.
+    pub const fn is_worth_a_scan(self, keys: u64) -> bool {
+        self.due.saturating_mul(SCAN_SHARE) >= keys
+    }
 }
 
 impl Candidates {
@@ -45,6 +70,55 @@ impl Candidates {
         } else {
             self.note_more(partition, at);
         }
+    }
+
+    /// Records that a write has replaced `old`. Call it before the new object is noted.
+    #[doc(hidden)]
+    pub fn note_replaced(&mut self, partition: u32, key: &Key, old: &Object) {
+        if let Some(at_ms) = old.collectable_at_ms()
+            && !self.is_due(at_ms)
+            && let Some(unlisted) = self.more.get_mut(&partition)
+            && !self.collectable_at_ms.contains_key(&(partition, key.clone()))
+        {
+            unlisted.subtract(at_ms);
+        }
+    }
+
+    /// Adds a key that was read some time ago. If a write has noted it since, the earlier of the
+    /// two times counts.
+    #[doc(hidden)]
+    pub fn put_back(&mut self, partition: u32, key: Key, at_ms: u64) {
+        let place = (partition, key);
+        if let Some(known) = self.collectable_at_ms.get_mut(&place) {
+            *known = at_ms.min(*known);
+        } else if self.len() < room(self.is_due(at_ms)) {
+            self.collectable_at_ms.insert(place, at_ms);
+        } else {
+            self.note_more(partition, at_ms);
+        }
+    }
+
+    /// The number of keys in the list that are due.
+    #[doc(hidden)]
+    pub fn count_due(&self) -> usize {
+        self.collectable_at_ms.values().filter(|at_ms| self.is_due(**at_ms)).count()
+    }
+
+    /// The partitions with keys that did not fit and are due, ascending.
+    #[doc(hidden)]
+    pub fn overflows(&self) -> Vec<Overflow> {
+        let Some(now_ms) = self.now_ms else { return Vec::new() };
+        let all = self.more.iter().map(|(partition, unlisted)| Overflow {
+            partition: *partition,
+            due: unlisted.due(now_ms),
+        });
+        all.filter(|overflow| overflow.due > 0).collect()
+    }
+
+    /// Forgets the keys of `partition` that did not fit. A scan is about to report them again.
+    #[doc(hidden)]
+    pub fn begin_scan(&mut self, partition: u32) {
+        self.more.remove(&partition);
     }
 
     /// Sets the time by which keys are due. Those that are not give up the room of those that are.
@@ -74,8 +148,7 @@ impl Candidates {
         if !self.more.contains_key(&partition) {
             event::CandidatesFull { partition }.note();
         }
-        let first_ms = self.more.entry(partition).or_insert(at_ms);
-        *first_ms = at_ms.min(*first_ms);
+        self.more.entry(partition).or_default().add(at_ms, self.now_ms.unwrap_or(0));
     }
 
     /// Removes a key that is no longer collectable, or was collected.
@@ -117,8 +190,10 @@ impl Candidates {
             let behind = self.collectable_at_ms.range((*partition, key)..);
             behind.take_while(|((own, _), _)| own == partition).all(|(_, at)| !self.is_due(*at))
         };
-        let mut due =
-            self.more.iter().filter(|(partition, at)| self.is_due(**at) && is_done(partition));
+        let mut due = self
+            .more
+            .iter()
+            .filter(|(partition, unlisted)| self.is_due(unlisted.first_ms()) && is_done(partition));
         let partition = *due.clone().find(|(own, _)| Some(**own) > self.scanned).or(due.next())?.0;
         self.scanned = Some(partition);
         self.more.remove(&partition);
@@ -205,6 +280,34 @@ mod tests {
         assert_eq!(candidates.take_more(), None, "a scan would find nothing that is due");
         candidates.set_time(900);
         assert_eq!(candidates.take_more(), Some(1));
+    }
+
+    #[test]
+    fn keys_that_do_not_fit_are_counted_once_they_are_due() {
+        let mut candidates = Candidates::default();
+        candidates.set_time(0);
+        let (soon, later) = (object(&[(true, Some(5_000))]), object(&[(true, Some(90_000))]));
+        for n in 0..room(false) + 10 {
+            candidates.note(1, &key(n), &soon);
+        }
+        // One key of the list and one other are renewed.
+        for n in [0, room(false)] {
+            candidates.note_replaced(1, &key(n), &soon);
+            candidates.note(1, &key(n), &later);
+        }
+        assert_eq!(candidates.overflows(), []);
+        candidates.set_time(6_000);
+        let expected = Overflow { partition: 1, due: 9 };
+        assert_eq!(candidates.overflows(), [expected]);
+        assert!(expected.is_worth_a_scan(72) && !expected.is_worth_a_scan(73));
+    }
+
+    #[test]
+    fn key_that_is_put_back_does_not_hide_a_later_delete() {
+        let mut candidates = Candidates::default();
+        candidates.note(1, &key(1), &object(&[(false, None)]));
+        candidates.put_back(1, key(1), 9_000);
+        assert_eq!(candidates.due(0, None, 9), [(1, key(1))]);
     }
 
     #[test]

@@ -46,7 +46,8 @@ pub struct Survey {
     pub began_ms: u64,
     /// Running time when it had finished, in milliseconds.
     pub ended_ms: u64,
-    /// Partitions with hints, including hints that a restart might bring back. In order.
+    /// Partitions with hints, including hints that a restart might bring back. In order. A home
+    /// replica may leave the keys with hints out of `held` instead.
     pub hinted: Vec<u32>,
     /// Indexes of the entries whose objects are held exactly like this, collectable and on disk. In
     /// order.

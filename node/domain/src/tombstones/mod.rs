@@ -28,8 +28,10 @@
 //! 1. **A home replica.** Each one holds exactly `T`, on disk, at both surveys. A home replica that
 //!    is down, unverified or being rebuilt does not confirm this. Then nothing is collected,
 //!    however long that takes.
-//! 2. **A hint.** Every owner has to confirm that it keeps no hint for the partition. The removal
-//!    of its hints must be in the synced log, or a restart would bring them back.
+//! 2. **A hint.** Every owner has to confirm that it keeps no hint for the key. A home
+//!    replica is told the keys, and does not confirm those with a hint. Other owners, and all
+//!    while replicas move, answer for the whole partition. The removal of hints must be in the
+//!    synced log, or a restart would bring them back.
 //! 3. **A message, or a request that has read the old value.** Both end within the quiet time. Each
 //!    owner counts it in *running time*, which stands still while the process is paused
 //!    ([`RunningTime`]). So a paused owner first has to run on for the quiet time, and by then it
@@ -69,9 +71,14 @@
 //! that are dropped once all have acknowledged them; Demers et al., "Epidemic Algorithms for
 //! Replicated Database Maintenance" (1987), 2, for the cost of time-outs.
 
+#[doc(hidden)]
+pub mod backlog;
 pub mod candidates;
 pub mod message;
 mod round;
+mod unlisted;
+#[doc(hidden)]
+pub mod waiting;
 #[doc(hidden)]
 pub mod watermark;
 

@@ -43,7 +43,9 @@ type Answers = BTreeMap<NodeIndex, Survey>;
 #[derive(Clone, Debug)]
 pub struct Round {
     /// Keys that all answers so far allow to collect.
-    candidates: Vec<Candidate>,
+    pub(super) candidates: Vec<Candidate>,
+    /// Keys that an answer did not confirm.
+    rejected: Vec<Candidate>,
     owners: Vec<NodeIndex>,
     /// Answers to the first survey.
     first: BTreeMap<NodeIndex, FirstAnswer>,
@@ -76,7 +78,7 @@ impl Round {
     /// If there are more than [`KEYS_MAX`] candidates.
     pub fn new(candidates: Vec<Candidate>, owners: Vec<NodeIndex>) -> Self {
         assert!(candidates.len() <= KEYS_MAX, "{} candidates", candidates.len());
-        Self { candidates, owners, first: BTreeMap::new() }
+        Self { candidates, rejected: Vec::new(), owners, first: BTreeMap::new() }
     }
 
     /// Owners to ask.
@@ -87,6 +89,12 @@ impl Round {
     /// Keys that may still be collected.
     pub fn candidates(&self) -> &[Candidate] {
         &self.candidates
+    }
+
+    /// Takes the keys that have dropped out of the round.
+    #[doc(hidden)]
+    pub fn take_rejected(&mut self) -> Vec<Candidate> {
+        std::mem::take(&mut self.rejected)
     }
 
     /// The survey for `owner`.
@@ -158,7 +166,7 @@ impl Round {
             }
         }
         let mut confirmed = confirmed.into_iter();
-        self.candidates.retain(|_| confirmed.next() == Some(true));
+        self.rejected.extend(self.candidates.extract_if(.., |_| confirmed.next() != Some(true)));
     }
 }
 

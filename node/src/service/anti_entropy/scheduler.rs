@@ -367,5 +367,5 @@ async fn build_tree(shared: Arc<Shared>, partition: u32) {
     }
     // Every scan meets a damaged table until compaction has rewritten it.
     time::sleep(SCAN_RETRY).await;
-    partitions.want_again();
+    partitions.scan_again(partition);
 }

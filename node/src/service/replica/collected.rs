@@ -15,7 +15,7 @@ use crate::runtime::time::{self, Instant};
 /// How long an object is not taken back.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 /// The most objects that are remembered.
-const COUNT_MAX: usize = 4096;
+const COUNT_MAX: usize = 32_768;
 
 /// Objects by their keys' tokens and their digests.
 #[derive(Debug, Default)]

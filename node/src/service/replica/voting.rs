@@ -31,7 +31,7 @@ use crate::storage::Ticket;
 use crate::storage::registers::Registers;
 
 /// The most expired registers that wait for their tombstones. Further ones are found again later.
-const EXPIRED_MAX: usize = 1024;
+const EXPIRED_MAX: usize = 65_536;
 
 /// What this process knows beside the [file](Registers).
 pub(super) struct Voting {

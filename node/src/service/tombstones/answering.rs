@@ -1,8 +1,9 @@
 //! Answers the questions of the driver: what this node holds and hints, and what it removes.
 
-use std::sync::{Arc, Mutex};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, Weak};
 
-use super::lock;
+use super::{STEP_KEYS, lock};
 use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::refusal::Refusal;
@@ -10,8 +11,8 @@ use crate::domain::ring::{PartitionId, RingNumber};
 use crate::domain::tombstones::message::{Answer, Process, Question, Survey};
 use crate::domain::tombstones::{RunningTime, TICK};
 use crate::rpc::message::RequestHead;
-use crate::runtime::mutant;
 use crate::runtime::time::{self, Instant};
+use crate::runtime::{mutant, task};
 use crate::service::cluster::Cluster;
 use crate::service::generation::Generation;
 use crate::service::metrics::Metrics;
@@ -28,6 +29,8 @@ pub struct Answering {
     generation: Arc<Generation>,
     /// This process.
     process: Process,
+    /// The watermarks that collections wait to have saved. One write of the file serves all.
+    unsaved: Arc<Mutex<Vec<Weak<ByPartition>>>>,
 }
 
 impl Answering {
@@ -39,7 +42,15 @@ impl Answering {
     ) -> Self {
         let identity = replica.engine().identity();
         let process = Process { node: identity.node, generation: identity.generation };
-        Self { replica, cluster, metrics, running: Mutex::default(), generation, process }
+        Self {
+            replica,
+            cluster,
+            metrics,
+            running: Mutex::default(),
+            generation,
+            process,
+            unsaved: Arc::default(),
+        }
     }
 
     /// Counts for how long this process runs. Never returns.
@@ -98,18 +109,35 @@ impl Answering {
         };
         let ranges: Vec<TokenRange> = partitions.iter().map(range).collect();
         let both = partitions.iter().zip(engine.hinted_ranges(&ranges));
-        let hinted = both.filter(|(_, hinted)| *hinted).map(|(partition, _)| *partition).collect();
+        let mut hinted: BTreeSet<u32> =
+            both.filter(|(_, hinted)| *hinted).map(|(partition, _)| *partition).collect();
+        // In a closed ring, an owner that is told any key of a partition is told all of the round.
+        // So a hint that cannot be delivered need not hold up the other keys.
+        let mut has_hint = vec![false; entries.len()];
+        if !hinted.is_empty()
+            && ring.record().is_closed()
+            && !mutant("hinted-tombstone-is-collected")
+        {
+            let mut tokens = Vec::new();
+            for (key, _) in entries {
+                hinted.remove(&view.partition_of(key).0);
+                tokens.push(TokenRange { first: key.token(), last: key.token() });
+            }
+            has_hint = engine.hinted_ranges(&tokens);
+        }
         // A write that waits for room in memory may carry an old object. It can wait longer than
         // any request lasts, so it must end before this node answers.
         time::timeout_at(deadline, engine.room()).await.ok()?;
         let mut held = Vec::new();
         for (place, (key, digest)) in entries.iter().enumerate() {
+            yield_after_step(place).await;
             let LocalCopy::Verified(Some(object)) = engine.local_copy(key).await.ok()? else {
                 continue;
             };
             let is_held = self.replica.partitions().held(key.token()).is_some();
             let now_ms = time::wall_clock_ms();
             if is_held
+                && !has_hint[place]
                 && object.digest() == *digest
                 && object.collectable_at_ms().is_some_and(|at| at <= now_ms)
             {
@@ -127,6 +155,7 @@ impl Answering {
         let generation = self.generation.now();
         self.generation.request_raise();
         let process = self.process;
+        let hinted = hinted.into_iter().collect();
         let ended_ms = self.ran_ms();
         Some(Answer::Survey(Survey { process, generation, began_ms, ended_ms, hinted, held }))
     }
@@ -138,7 +167,8 @@ impl Answering {
         let view = self.cluster.view();
         let mut raised = ByPartition::new();
         let (mut held, mut floor) = (Vec::new(), 0);
-        for entry @ (key, digest) in entries {
+        for (place, entry @ (key, digest)) in entries.iter().enumerate() {
+            yield_after_step(place).await;
             if let LocalCopy::Verified(Some(object)) = engine.local_copy(key).await.ok()?
                 && (object.digest() == *digest || mutant("collection-removes-newer-writes"))
             {
@@ -154,9 +184,15 @@ impl Answering {
                 .ok()?;
             event::FloorRaised { floor }.note();
         }
+        let (raised, unsaved) = (Arc::new(raised), self.unsaved.clone());
+        lock(&unsaved).push(Arc::downgrade(&raised));
         let raise = move |marks: &mut ByPartition| {
-            for (partition, mark) in raised {
-                marks.entry(partition).or_default().join(&mark);
+            let others = std::mem::take(&mut *lock(&unsaved));
+            // Its own are joined in any case: an earlier write that had them may have failed.
+            for raised in others.iter().filter_map(Weak::upgrade).chain([raised]) {
+                for (partition, mark) in raised.iter() {
+                    marks.entry(*partition).or_default().join(mark);
+                }
             }
         };
         engine.change_watermarks(raise).await.ok().map(|()| held)
@@ -165,7 +201,9 @@ impl Answering {
     /// Removes each entry that this node still holds exactly.
     async fn collect(&self, entries: &[(Key, u64)]) -> Option<Answer> {
         let mut count = 0;
-        for (key, digest) in self.raise_watermarks(entries).await? {
+        for (place, (key, digest)) in self.raise_watermarks(entries).await?.into_iter().enumerate()
+        {
+            yield_after_step(place).await;
             if self.replica.collect(key, *digest).await.ok()? {
                 event::TombstoneCollected { key: key.token(), digest: event::Hash(*digest) }.note();
                 count += 1;
@@ -173,5 +211,12 @@ impl Answering {
         }
         self.metrics.tombstones_collected.add(u64::from(count));
         Some(Answer::Collected(count))
+    }
+}
+
+/// Keys in memory are read without waiting, which would hold up every request of this thread.
+async fn yield_after_step(place: usize) {
+    if (place + 1).is_multiple_of(STEP_KEYS) {
+        task::yield_now().await;
     }
 }

@@ -11,6 +11,7 @@
 
 pub mod answering;
 mod driver;
+mod finder;
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -29,6 +30,9 @@ use super::worker::{Progress, Status, Tasks, Worker, absent_members};
 const SEARCHES: u32 = 8;
 /// Longest time between two searches.
 const SEARCH_EVERY_MAX: Duration = Duration::from_secs(5);
+
+/// Keys that are read or removed before other tasks get a turn.
+const STEP_KEYS: usize = 64;
 
 /// Times of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,7 +81,10 @@ impl TombstoneCollection {
 
     /// Number of keys that this node is to collect, as far as they are known.
     pub fn candidates(&self) -> usize {
-        self.answering.replica.partitions().candidates().len()
+        let partitions = self.answering.replica.partitions();
+        let listed = partitions.candidates().len();
+        let dead = partitions.backlog().dead() as usize;
+        dead.max(listed + lock(&self.driver_status).under_way)
     }
 }
 

@@ -25,6 +25,7 @@ use crate::domain::key::{Key, Token};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::handover::{Holding, Role};
 use crate::domain::ring::{PartitionId, ReplicaId, Ring, RingNumber};
+use crate::domain::tombstones::backlog::Backlog;
 use crate::domain::tombstones::candidates::Candidates;
 use crate::runtime::time::Instant;
 use crate::runtime::{mutant, time};
@@ -104,6 +105,7 @@ pub struct Partitions {
     /// Some partition may need a scan.
     wanting: AtomicBool,
     candidates: Mutex<Candidates>,
+    backlog: Mutex<Backlog>,
     watches: Watches,
 }
 
@@ -146,6 +148,7 @@ impl Partitions {
             holdings_version: AtomicU64::new(0),
             wanting: AtomicBool::new(false),
             candidates: Mutex::default(),
+            backlog: Mutex::default(),
             watches: Watches::default(),
         }
     }
@@ -177,6 +180,7 @@ impl Partitions {
             holdings_version: AtomicU64::new(0),
             wanting: AtomicBool::new(!empty),
             candidates: Mutex::default(),
+            backlog: Mutex::default(),
             watches: Watches::default(),
         }
     }
@@ -369,6 +373,11 @@ impl Partitions {
     /// The requests that wait for a write.
     pub fn watches(&self) -> &Watches {
         &self.watches
+    }
+
+    /// How the collection keeps up.
+    pub(crate) fn backlog(&self) -> MutexGuard<'_, Backlog> {
+        self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The keys that this node may have to collect.

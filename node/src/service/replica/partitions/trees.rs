@@ -85,6 +85,9 @@ impl Partitions {
         if !access.allows(partition.holding) {
             return Err(self.not_holder());
         }
+        if let Some(old) = old.filter(|old| partition.is_driver() && old.expires()) {
+            self.candidates().note_replaced(self.partition_of(key.token()), key, old);
+        }
         change.partition = Some(partition);
         Ok(change)
     }
@@ -153,6 +156,7 @@ impl Partitions {
     /// Begins to build the tree of `partition` anew.
     pub(in crate::service) fn begin_build(&self, partition: u32) {
         self.lock(partition).tree.begin(0);
+        self.candidates().begin_scan(partition);
     }
 
     /// Reads the next `page_bytes` or so of a scan. Returns how far it is, and the bytes that it
@@ -184,10 +188,10 @@ impl Partitions {
         entries.iter().for_each(|(key, object)| visit(key, object));
         let size = |(key, object): &(Key, Arc<Object>)| key.size_bytes() + object.size_bytes();
         let bytes = entries.iter().map(size).sum();
-        for (key, object) in
-            entries.iter().filter(|(_, object)| object.collectable_at_ms().is_some())
-        {
-            self.note(partition, is_driver, key, object);
+        for (key, object) in entries.iter().filter(|_| is_driver) {
+            if let Some(at_ms) = object.collectable_at_ms() {
+                self.candidates().put_back(partition, key.clone(), at_ms);
+            }
         }
         let page = entries.iter().map(|(key, object)| (key.clone(), Footprint::of(key, object)));
         let page: Vec<_> = page.collect();
