@@ -60,6 +60,8 @@ pub mod ring;
 #[doc(hidden)]
 pub mod shell;
 #[doc(hidden)]
+pub mod slowness;
+#[doc(hidden)]
 pub mod text;
 pub mod throttle;
 pub mod tombstones;

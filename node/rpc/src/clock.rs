@@ -1,9 +1,9 @@
 //! The wall clock of a peer. It comes with the response to each ping of the connection.
 //!
-//! That response is a [`Reply::Report`] of three numbers of eight bytes: the clock, the highest
-//! timestamp that the peer has in a last-write-wins bucket, and the floor of its registers.
-//! 98e2077f sends and reads only the first. Callers from [`FormatLevel::CATALOG`] on take any reply
-//! for a pong. Earlier ones get a plain pong.
+//! That response is a [`Reply::Report`] of four numbers of eight bytes: the clock, the highest
+//! timestamp that the peer has in a last-write-wins bucket, the floor of its registers, and the
+//! state of its disk. Earlier releases send and read fewer. Callers from [`FormatLevel::CATALOG`]
+//! on take any reply for a pong. Earlier ones get a plain pong.
 
 use super::identity::PeerInfo;
 use super::message::Reply;
@@ -33,19 +33,24 @@ pub fn local_time() -> LocalTime {
 }
 
 /// The response to a ping of `caller`.
-pub(super) fn pong(caller: &PeerInfo, [highest_stamp_ms, floor]: [u64; 2]) -> Reply {
-    let numbers = [time::wall_clock_ms(), highest_stamp_ms, floor];
+pub(super) fn pong(caller: &PeerInfo, [highest_stamp_ms, floor, disk]: [u64; 3]) -> Reply {
+    let numbers = [time::wall_clock_ms(), highest_stamp_ms, floor, disk];
     match FormatLevel::of_nonce(caller.sighting.process) >= FormatLevel::CATALOG {
         true => Reply::Report(numbers.map(u64::to_be_bytes).concat()),
         false => Reply::Pong,
     }
 }
 
-/// The clock, the highest timestamp and the floor that `pong` carries.
-pub(super) fn of_pong(pong: Reply) -> Option<[u64; 3]> {
+/// The numbers that `pong` carries. Missing ones are 0.
+pub(super) fn of_pong(pong: Reply) -> Option<[u64; 4]> {
     let Reply::Report(bytes) = pong else { return None };
     let mut numbers = bytes.as_chunks().0.iter().copied().map(u64::from_be_bytes);
-    Some([numbers.next()?, numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)])
+    Some([
+        numbers.next()?,
+        numbers.next().unwrap_or(0),
+        numbers.next().unwrap_or(0),
+        numbers.next().unwrap_or(0),
+    ])
 }
 
 impl PeerClock {

@@ -34,6 +34,9 @@ use starling_runtime::{mutant, task};
 /// can take all the others, and only an exchange ends that wait.
 const REPAIR_HEADROOM: usize = 32;
 
+/// The same for reports. A disk that hangs can take all other places, and only a report tells that.
+const REPORT_HEADROOM: usize = REPAIR_HEADROOM + 8;
+
 /// Why a connection has ended.
 #[derive(Debug, thiserror::Error)]
 enum End {
@@ -197,7 +200,8 @@ impl Connection {
 
     /// Handles every complete request that has come, while there is room for replies.
     async fn read_batch(self: &Arc<Self>, frames: &mut FrameReader) -> Result<(), End> {
-        let mut now = time::now();
+        let arrived = time::now();
+        let mut now = arrived;
         lock(&self.outgoing).last_moved = now;
         while let Some(frame) = frames.next_frame()? {
             match frame.kind {
@@ -208,7 +212,7 @@ impl Connection {
                 | Kind::Reply
                 | Kind::Goodbye) => return Err(End::Unexpected(kind)),
             }
-            if !self.dispatch(frame.payload, now)? {
+            if !self.dispatch(frame.payload, arrived, now)? {
                 self.wait_for_room().await;
                 now = time::now();
             }
@@ -216,17 +220,24 @@ impl Connection {
         Ok(())
     }
 
-    /// Handles one request that came at `now`. Returns false if no more should be read for now.
-    fn dispatch(self: &Arc<Self>, payload: &[u8], now: Instant) -> Result<bool, DecodeError> {
+    /// Handles one request. Its time counts from when it `arrived`, also if it had to wait until
+    /// `now`. Returns false if no more should be read for now.
+    fn dispatch(
+        self: &Arc<Self>,
+        payload: &[u8],
+        arrived: Instant,
+        now: Instant,
+    ) -> Result<bool, DecodeError> {
         let counters = &self.server.counters;
-        let ((number, fence), head, request) = message::decode_request(payload, now)?;
+        let ((number, fence), head, request) = message::decode_request(payload, arrived)?;
         if let Body::Request(Request::Ping(_)) = request {
             if number == PING && head.request_id > 0 {
                 self.server.handler.note_clock(&self.peer, head.request_id);
             }
             let pong = if number == PING {
                 let handler = &self.server.handler;
-                super::clock::pong(&self.peer, [handler.highest_stamp_ms(), handler.floor()])
+                let disk = handler.disk_state().word();
+                super::clock::pong(&self.peer, [handler.highest_stamp_ms(), handler.floor(), disk])
             } else {
                 Reply::Pong
             };
@@ -239,7 +250,14 @@ impl Connection {
         }
         let is_repair = matches!(request, Body::Request(Request::Exchange(_)))
             && !mutant("writes-crowd-out-repair");
-        let headroom = if is_repair { REPAIR_HEADROOM } else { 0 };
+        let is_report = matches!(request, Body::Request(Request::GetReport(_)));
+        let headroom = if is_report {
+            REPORT_HEADROOM
+        } else if is_repair {
+            REPAIR_HEADROOM
+        } else {
+            0
+        };
         let caller = Caller { connection: self, number, deadline: head.deadline, headroom };
         let handler = &self.server.handler;
         let handled = match request {

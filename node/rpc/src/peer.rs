@@ -11,7 +11,7 @@ use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -35,6 +35,7 @@ use starling_domain::clocks::{LocalTime, Reading};
 use starling_domain::event;
 use starling_domain::formats::FormatLevel;
 use starling_domain::refusal::Refusal;
+use starling_domain::slowness::{DiskState, RoundTrips};
 use starling_runtime::time::{self, Instant};
 
 /// How long a call is repeated.
@@ -100,6 +101,24 @@ impl Peer {
     #[doc(hidden)]
     pub fn steady_rtt(&self) -> Option<Duration> {
         lock(&self.shared.channel).steady_rtt
+    }
+
+    /// By how much its last pings were slower than usual. Costs one load.
+    #[doc(hidden)]
+    pub fn lag(&self) -> Duration {
+        Duration::from_micros(self.shared.lag_us.load(Ordering::Relaxed))
+    }
+
+    /// The shortest round-trip time so far; zero before the first pong.
+    #[doc(hidden)]
+    pub fn least_rtt(&self) -> Duration {
+        lock(&self.shared.channel).round_trips.least()
+    }
+
+    /// What its last pong told about its disk. Costs one load.
+    #[doc(hidden)]
+    pub fn disk(&self) -> DiskState {
+        DiskState::of_word(self.shared.disk.load(Ordering::Relaxed))
     }
 
     /// The last reading of the peer's wall clock.
@@ -301,6 +320,10 @@ pub(super) struct Shared {
     pub(super) options: Arc<Options>,
     pub(super) usable: AtomicBool,
     pub(super) idle: AtomicBool,
+    /// See [`Peer::lag`].
+    pub(super) lag_us: AtomicU64,
+    /// See [`Peer::disk`].
+    pub(super) disk: AtomicU64,
     pub(super) channel: Mutex<Channel>,
     /// Wakes the writer: there are frames to write.
     pub(super) has_frames: Notify,
@@ -335,6 +358,7 @@ pub(super) struct Channel {
     pub(super) last_error: Option<Arc<str>>,
     pub(super) rtt: Option<Duration>,
     pub(super) steady_rtt: Option<Duration>,
+    pub(super) round_trips: RoundTrips,
     pub(super) clock: PeerClock,
     pub(super) info: Option<PeerInfo>,
     pub(super) counters: PeerCounters,
@@ -368,6 +392,7 @@ impl Shared {
             last_error: None,
             rtt: None,
             steady_rtt: None,
+            round_trips: RoundTrips::default(),
             clock: PeerClock::default(),
             info: None,
             counters: PeerCounters::default(),
@@ -379,6 +404,8 @@ impl Shared {
             options,
             usable: AtomicBool::new(false),
             idle: AtomicBool::new(idle),
+            lag_us: AtomicU64::new(0),
+            disk: AtomicU64::new(0),
             channel: Mutex::new(channel),
             has_frames: Notify::new(),
             earlier_deadline: Notify::new(),

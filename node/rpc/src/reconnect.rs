@@ -20,6 +20,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -286,6 +287,7 @@ impl Shared {
         };
         channel.signs_of_life = Some(signs_of_life);
         channel.info = Some(info);
+        self.disk.store(0, Ordering::Relaxed);
         channel.last_used = now;
         channel.counters.connects += 1;
         self.enter(&mut channel, PeerState::Usable, now);
@@ -303,12 +305,14 @@ impl Shared {
     }
 
     /// Notes the numbers that have come with a pong, if any.
-    pub(super) fn on_clock(&self, told: Option<[u64; 3]>) {
+    pub(super) fn on_clock(&self, told: Option<[u64; 4]>) {
         let channel = &mut *lock(&self.channel);
         channel.clock.is_withheld = told.is_none();
-        if let Some(([wall_ms, stamp_ms, floor], signs)) = told.zip(channel.signs_of_life.as_ref())
+        if let Some(([wall_ms, stamp_ms, floor, disk], signs)) =
+            told.zip(channel.signs_of_life.as_ref())
         {
             channel.clock.note(&self.name, wall_ms, signs.clock_asked);
+            self.disk.store(disk, Ordering::Relaxed);
             channel.clock.highest_stamp_ms = stamp_ms;
             channel.clock.floor = Some((floor, signs.clock_asked));
         }
@@ -331,6 +335,8 @@ impl Shared {
         signs.next_ping = (sent + self.options.ping_interval).max(now);
         let sample = now.since(sent);
         channel.rtt = Some(channel.rtt.map_or(sample, |rtt| (rtt * 7 + sample) / 8));
+        channel.round_trips.record(sample);
+        self.lag_us.store(channel.round_trips.lag().as_micros() as u64, Ordering::Relaxed);
         let most = channel.steady_rtt.map_or(sample, |rtt| 2 * rtt + Duration::from_millis(1));
         channel.steady_rtt = Some(sample.min(most));
         if channel.state == PeerState::Silent {

@@ -25,6 +25,7 @@ use super::message::{Reply, Request, RequestHead};
 use super::options::Options;
 use super::strangers::Strangers;
 use starling_domain::refusal::Refusal;
+use starling_domain::slowness::DiskState;
 use starling_runtime::net::{TcpListener, TcpStream};
 use starling_runtime::task::{self, JoinHandle};
 use starling_runtime::time::{self, Instant};
@@ -75,6 +76,12 @@ pub trait Handler: Send + Sync + 'static {
     #[doc(hidden)]
     fn floor(&self) -> u64 {
         0
+    }
+
+    /// The state of this node's disk. Each pong tells it.
+    #[doc(hidden)]
+    fn disk_state(&self) -> DiskState {
+        DiskState::default()
     }
 
     /// True if the cluster has a member of this name. Other callers are refused.

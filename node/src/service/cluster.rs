@@ -20,6 +20,8 @@
 //! ```
 
 mod clocks;
+mod key_windows;
+mod speed;
 mod view;
 
 use std::collections::VecDeque;
@@ -30,6 +32,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::Notify;
 
 pub(crate) use self::clocks::Electorate;
+pub(super) use self::speed::CallKind;
 pub use self::view::{Homes, View};
 use super::hints::{self, Owners};
 use crate::domain::event;

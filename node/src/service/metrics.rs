@@ -210,6 +210,7 @@ counters! {
     reads: "Reads coordinated by this node.",
     writes: "Writes coordinated by this node.",
     forwarded: "Writes forwarded to a home replica.",
+    slow_coordinators_avoided: "Writes forwarded past a node that has been slow.",
     read_repairs: "Outdated replicas updated after a read.",
     background_skipped: "Read repairs skipped, and writes whose pending copies became hints, because too many were running.",
     fallback_writes: "Writes coordinated by this node as a fallback.",

@@ -21,6 +21,7 @@ use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::object::Content;
 use crate::domain::refusal::Refusal;
+use crate::domain::slowness::DiskState;
 use crate::rpc::identity::{PeerInfo, Sighting};
 use crate::rpc::message::catalog::{AskVoteWithCatalog, GetRingAndCatalog, Survey};
 use crate::rpc::message::extension::{Extension, GetCensus};
@@ -168,6 +169,10 @@ impl Handler for PeerService {
 
     fn floor(&self) -> u64 {
         self.replica.floor()
+    }
+
+    fn disk_state(&self) -> DiskState {
+        self.replica.engine().disk_state()
     }
 
     fn is_member(&self, name: &str) -> bool {

@@ -15,6 +15,7 @@
 //! |---|---|
 //! | [`partitions`] | what this node holds of each partition, and who may use it |
 //! | [`requests`] | answers for one replica |
+//! | `bulk` | how many bytes of one key such a request moves |
 //! | `minting` | clients' writes: each gets a new dot |
 //! | `stamps` | the timestamps of writes, and the highest one here |
 //! | `listing` | pages of listings |
@@ -53,6 +54,7 @@ use crate::domain::refusal::Refusal;
 use crate::runtime::{rng, time};
 use crate::storage::{Engine, LocalCopy, ReserveError, Ticket};
 
+pub(super) mod bulk;
 mod collected;
 mod commit;
 mod contents;

@@ -1,6 +1,6 @@
 //! Connections to peers and clients.
 
-use super::{Member, event, events};
+use super::{Member, Token, event, events};
 
 events! {
     #![note(event::note)]
@@ -15,4 +15,5 @@ events! {
 
     [Step]
     IdleConnectionDropped "drops an HTTP connection that was idle for too long";
+    KeyWindowUsed { key: Token } "limits its calls about {key}: many are under way";
 }

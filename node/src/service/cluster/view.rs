@@ -1,15 +1,17 @@
 //! One ring, as a request sees it: who holds a key, who stands in for them, and who is up.
 
 use std::ops::Deref;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU16, Ordering};
+use std::sync::{Arc, Mutex};
 
 use super::Connect;
+use super::key_windows::KeyWindows;
 use crate::config::REPLICAS_MAX;
 use crate::domain::formats::FormatLevel;
 use crate::domain::key::Key;
 use crate::domain::membership::Health;
 use crate::domain::ring::{DatacenterId, Home, Member, NodeIndex, PartitionId, ReplicaId, Ring};
+use crate::domain::slowness::Latency;
 use crate::rpc::Peer;
 use crate::runtime::mutant;
 
@@ -31,6 +33,9 @@ pub(super) struct Link {
     /// `None` for this node itself.
     pub(super) peer: Option<Peer>,
     pub(super) health: AtomicU8,
+    /// By the [kind](super::CallKind) of call.
+    pub(super) latencies: [Mutex<Latency>; 2],
+    windows: KeyWindows,
 }
 
 /// The home replicas of a partition, each with the node that is believed to hold it.
@@ -74,7 +79,12 @@ impl View {
                 return link.clone();
             }
             let peer = (member.name != name).then(|| connect(&member.name));
-            Arc::new(Link { peer, health: AtomicU8::new(Health::Unknown as u8) })
+            Arc::new(Link {
+                peer,
+                health: AtomicU8::new(Health::Unknown as u8),
+                latencies: Default::default(),
+                windows: KeyWindows::default(),
+            })
         };
         let links = ring.members().iter().enumerate().map(link).collect();
         let holders = first_holders(&ring, before);
@@ -226,6 +236,11 @@ impl View {
     /// The connection to a member; `None` for this node itself.
     pub fn peer(&self, node: NodeIndex) -> Option<&Peer> {
         self.links[usize::from(node.0)].peer.as_ref()
+    }
+
+    /// The windows of keys on the connection to a member.
+    pub(in crate::service) fn key_windows(&self, node: NodeIndex) -> &KeyWindows {
+        &self.links[usize::from(node.0)].windows
     }
 
     /// True if `node` runs a release that knows no [extensions](crate::rpc::message::extension).

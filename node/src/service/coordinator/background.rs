@@ -55,6 +55,7 @@ impl Copies {
             return;
         }
         far.drop_hedges();
+        self.note_answered();
         let keeps_hints = || self.coordinator.cluster.view().is_owner();
         let is_full = rare::path(event::RareBackgroundFull::NAME) && keeps_hints();
         if !is_full && let Some(permit) = self.coordinator.background_permit() {

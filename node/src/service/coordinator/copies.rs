@@ -6,6 +6,8 @@
 //! ```text
 //! home is live      ask it; no ack within `slow_ack`: ask a fallback as well
 //! home is not live  ask a fallback at once; ask the home too unless gossip says that it is down
+//! home is slow      ask it; ask a fallback at once if the write needs that ack
+//! its disk is stuck ask a fallback at once; ask the home only if the write still lacks acks
 //! no fallback       this node keeps the hint, which is no further ack: it holds a copy already
 //! ```
 //!
@@ -16,6 +18,7 @@
 //! one has acked, its fallback is free again and stands in for the other.
 
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::StreamExt;
@@ -25,14 +28,16 @@ use super::sending::Asked;
 use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
+use crate::domain::quorum::Need;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{Home, NodeIndex, ReplicaId};
 use crate::rpc::message::{Forwarded, KeepHint, Replicate, RequestHead};
-use crate::rpc::{CallError, NotSent};
+use crate::rpc::{CallError, NotSent, Peer};
 use crate::runtime::{mutant, time};
 use crate::service::calls;
 use crate::service::cluster::View;
 use crate::service::hints;
+use crate::service::replica::bulk::LARGE_BYTES;
 
 /// The index of a node that is in no ring.
 pub(super) const NOWHERE: NodeIndex = NodeIndex(u16::MAX);
@@ -68,6 +73,10 @@ pub(super) struct Copies {
     pub(super) sloppy: bool,
     /// The fallbacks that were asked so far.
     asked: Mutex<Vec<Standin>>,
+    /// True if the write needs an ack for every home replica, and fallbacks can give one.
+    needs_every_ack: AtomicBool,
+    /// True once no client waits for these copies.
+    is_answered: AtomicBool,
 }
 
 /// A fallback that was asked to keep a hint.
@@ -102,14 +111,43 @@ impl Copies {
             forwarded,
             sloppy,
             asked: Mutex::default(),
+            needs_every_ack: AtomicBool::new(false),
+            is_answered: AtomicBool::new(false),
         })
     }
 
-    /// Asks the node that holds `home` to store the copy. `None`: that node is not live.
+    /// Notes the acks that the write needs.
+    pub(super) fn expect_acks(&self, view: &View, needs: &[Need]) {
+        let needs_every_ack = self.sloppy
+            && needs.iter().any(|need| need.required == need.of.len())
+            && !view.fallbacks(view.partition_of(&self.key), view.read_in()).is_empty();
+        self.needs_every_ack.store(needs_every_ack, Ordering::Relaxed);
+    }
+
+    pub(super) fn note_answered(&self) {
+        self.is_answered.store(true, Ordering::Relaxed);
+    }
+
+    /// True if the write would have to wait for `node`, which is known to be slow.
+    pub(super) fn is_too_slow(&self, node: NodeIndex) -> bool {
+        self.needs_every_ack.load(Ordering::Relaxed)
+            && self.coordinator.cluster.view().acks_slowly(node)
+    }
+
+    /// True if `node` has said that its disk will not take this copy.
+    fn is_unwelcome(&self, view: &View, node: NodeIndex) -> bool {
+        let Some(disk) = view.peer(node).map(Peer::disk) else { return false };
+        disk.is_stalled || (disk.is_low && self.object.collectable_at_ms() != Some(0))
+    }
+
+    /// Asks the node that holds `home` to store the copy. `None`: that takes more than one call.
     pub(super) fn ask(&self, home: Home) -> Option<Asked> {
         let view = self.coordinator.cluster.view();
         let peer =
             view.peer(home.node).filter(|peer| peer.is_usable() && view.is_live(home.node))?;
+        if self.is_unwelcome(&view, home.node) || self.object.size_bytes() >= LARGE_BYTES {
+            return None;
+        }
         Some((home.node, peer.call(self.head, &self.request(home.replica))))
     }
 
@@ -128,8 +166,18 @@ impl Copies {
         let Some(holder) = view.holder(view.partition_of(&self.key), home) else {
             return CopyOutcome::Failed;
         };
-        let is_slow = asked.is_some();
-        let mut at_home = pin!(self.store_at(home, asked));
+        let is_unwelcome = asked.is_none() && self.is_unwelcome(&view, holder);
+        let is_slow = asked.is_some() || is_unwelcome || self.is_too_slow(holder);
+        let mut at_home = pin!(async {
+            if is_unwelcome {
+                // Calls in vain would cost more than a node that is down does.
+                time::sleep(self.coordinator.timeouts.slow_read).await;
+                if self.is_answered.load(Ordering::Relaxed) {
+                    return None;
+                }
+            }
+            self.store_at(home, asked).await
+        });
         let waits = mutant("slow-replica-holds-up-a-write");
         if view.is_live(holder) && !is_slow {
             tokio::select! {
@@ -350,8 +398,9 @@ impl Copies {
         let partition = view.partition_of(&self.key);
         let datacenter = view.datacenter().unwrap_or_else(|| view.read_in());
         let mut asked = self.asked();
-        let mut fallbacks = view.fallbacks(partition, datacenter).into_iter();
-        let fallback = fallbacks.find(|node| {
+        let mut fallbacks = view.fallbacks(partition, datacenter);
+        fallbacks.sort_by_cached_key(|node| view.acks_slowly(*node));
+        let fallback = fallbacks.into_iter().find(|node| {
             Some(*node) != view.me()
                 && asked.iter().all(|standin| standin.node != *node)
                 && view.is_live(*node)

@@ -3,8 +3,10 @@
 //! The write is sent to one node at a time, and to a second one only if the first has certainly not
 //! taken it. Two coordinators would mint two dots for one write, and the later one could bring the
 //! value back after it was replaced. Home replicas come first, in the order of the preference list:
-//! if the same node usually coordinates a key, the key's causal context stays short. If none can be
-//! reached a fallback coordinates: this node first if it is one, then any that takes the write.
+//! if the same node usually coordinates a key, the key's causal context stays short. But one that
+//! has been [slow](crate::domain::slowness) comes after the others. If none can be reached a
+//! fallback coordinates: this node first if it is one, then any that takes the write.
+//!
 //! While no node takes it, all are asked again for
 //! [`Timeouts::unreachable`](super::Timeouts::unreachable), since a node that has just started has
 //! no connections yet.
@@ -40,10 +42,11 @@ use crate::domain::refusal::Refusal;
 use crate::domain::ring::NodeIndex;
 use crate::rpc::CallError;
 use crate::rpc::message::{
-    FindWrite, Forwarded, FoundWrite, RequestHead, WriteReply, WriteRequest,
+    FindWrite, Forwarded, FoundWrite, Ping, RequestHead, WriteReply, WriteRequest,
 };
 use crate::runtime::{mutant, time};
 use crate::service::calls;
+use crate::service::cluster::{CallKind, View};
 use crate::service::replica::Intent;
 
 /// Difference between the ids of two writes. It is odd and about 2^64 divided by the golden ratio,
@@ -59,8 +62,8 @@ enum Attempt {
     Answered(Result<WriteReply, Refusal>),
     /// The node that took it was lost before it answered.
     Lost,
-    /// No node has taken it.
-    NotTaken,
+    /// No node has taken it. If the disks of all have refused it, this has the words of one.
+    NotTaken(Option<String>),
 }
 
 impl Coordinator {
@@ -111,13 +114,13 @@ impl Coordinator {
                 true => view.fallbacks(view.partition_of(key), view.read_in()),
                 false => Vec::new(),
             };
-            match self.attempt(head, &homes, &to_home, times).await {
+            let disk_refusal = match self.attempt(head, &homes, &to_home, times).await {
                 Attempt::Answered(outcome) => return outcome,
                 Attempt::Lost => {
                     return self.finish_lost_write(head, &to_home, wanted, times).await;
                 }
-                Attempt::NotTaken => {}
-            }
+                Attempt::NotTaken(disk_refusal) => disk_refusal,
+            };
             let all_down = homes.iter().all(|&node| view.is_down(node));
             let is_slow = all_down || time::now() >= began + self.timeouts.slow_ack;
             if is_slow && !fallbacks.is_empty() {
@@ -143,12 +146,13 @@ impl Coordinator {
                     Attempt::Lost => {
                         return self.finish_lost_write(head, &to_home, wanted, times).await;
                     }
-                    Attempt::NotTaken => own_refusal.map_or(Ok(()), Err)?,
+                    Attempt::NotTaken(_) => own_refusal.map_or(Ok(()), Err)?,
                 }
             }
             let pause = self.timeouts.retry_pause;
             if time::now() + pause >= give_up_at || (all_down && wanted.sloppy) {
-                return Err(self.unmet(head.deadline, self.acks_needed(wanted.level), 0, 0));
+                let unmet = self.unmet(head.deadline, self.acks_needed(wanted.level), 0, 0);
+                return Err(disk_refusal.map_or(unmet, |reason| Refusal::Storage { reason }));
             }
             time::sleep(pause).await;
         }
@@ -176,7 +180,11 @@ impl Coordinator {
                 self.cluster.note_not_holder(partition, home.replica, node, ring);
             }
         };
-        for &node in nodes {
+        let nodes = self.order_by_speed(&view, head, nodes).await;
+        // A wait for the WAN says nothing about the coordinator.
+        let is_local = !matches!(write.w, Level::Each | Level::Global);
+        let mut disk_refusals = Vec::new();
+        for &node in &nodes {
             if view.me() == Some(node) && !write.fallback && self.own_replica(key.token()).is_none()
             {
                 // The search for a moving replica has come round to this node.
@@ -190,7 +198,11 @@ impl Coordinator {
             }
             event::WriteForwarded { key: key.token(), to: node }.note();
             times.ask(None, node);
+            let timer = is_local.then(|| view.time_call(node, CallKind::Write));
             let reply = peer.call(head, write).await;
+            if let Some(timer) = timer {
+                timer.stop(reply.is_ok());
+            }
             let answer = if reply.is_ok() { Answer::Done } else { Answer::Failed };
             times.answered(None, Some(node), answer);
             match reply {
@@ -199,6 +211,10 @@ impl Coordinator {
                 Err(CallError::Refused(refusal)) if refusal.is_temporary() => {
                     let request_id = head.request_id;
                     tracing::debug!(request_id, %key, node = node.0, %refusal, "write refused");
+                    if let Refusal::Storage { reason } = refusal {
+                        disk_refusals
+                            .push(format!("{} refuses the write: {reason}", view.name(node)));
+                    }
                 }
                 Err(CallError::Refused(refusal)) => return Attempt::Answered(Err(refusal)),
                 Err(CallError::NotSent(_)) => {}
@@ -210,7 +226,44 @@ impl Coordinator {
                 }
             }
         }
-        Attempt::NotTaken
+        let others = nodes.iter().filter(|node| Some(**node) != view.me()).count();
+        let have_all_refused = disk_refusals.len() == others;
+        Attempt::NotTaken(disk_refusals.pop().filter(|_| have_all_refused))
+    }
+
+    /// Puts another of `nodes` first if the usual coordinator is slow.
+    ///
+    /// A node that has just begun to hang still looks fast, and makes the others slow. A write
+    /// cannot be taken back from it, so the other node must show that it runs.
+    async fn order_by_speed(
+        &self,
+        view: &View,
+        head: RequestHead,
+        nodes: &[NodeIndex],
+    ) -> Vec<NodeIndex> {
+        let slow = view.slow_among(nodes.iter().copied(), CallKind::Write);
+        let mut order = nodes.to_vec();
+        let mut live = nodes
+            .iter()
+            .filter(|node| view.is_live(**node))
+            .filter_map(|node| Some((*node, view.peer(*node)?)));
+        if live.next().is_none_or(|(usual, _)| !slow.contains(&usual)) {
+            return order;
+        }
+        for (node, peer) in live.filter(|(node, _)| !slow.contains(node)) {
+            let deadline =
+                calls::deadline(view, [node], self.timeouts.slow_read).min(head.deadline);
+            // Some ids would make the ping a request for a report.
+            let ping = RequestHead { request_id: 0, deadline };
+            if view.has_just_responded(node) || calls::call(peer, ping, &Ping).await.is_ok() {
+                self.metrics.slow_coordinators_avoided.increment();
+                order.sort_by_key(|other| (*other != node, slow.contains(other)));
+                return order;
+            }
+        }
+        // A busy node is still a better choice than one that is known to take no writes.
+        order.sort_by_key(|node| view.has_stalled_disk(*node));
+        order
     }
 
     /// Notes a forwarded write of which this node holds a copy.

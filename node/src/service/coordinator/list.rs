@@ -24,7 +24,7 @@ use crate::domain::ring::{Home, NodeIndex, ReplicaId};
 use crate::rpc::local_time;
 use crate::rpc::message::{List, ListBucket, RequestHead};
 use crate::runtime::time;
-use crate::service::replica::requests::AnsweredHere;
+use crate::service::replica::bulk::PeerRequest;
 
 /// Keys of an answer that are repaired.
 const REPAIRS_MAX: usize = 64;
@@ -212,7 +212,7 @@ impl Coordinator {
 
     /// Returns the pages of enough home replicas of the partition of `token`. `request` makes the
     /// question for one. `accept` returns the page of a node if it counts.
-    pub(super) async fn pages<C: AnsweredHere + Sync>(
+    pub(super) async fn pages<C: PeerRequest>(
         &self,
         head: RequestHead,
         token: Token,
@@ -302,7 +302,7 @@ impl Coordinator {
 
     /// Asks one home replica for its page. Returns the node that was asked, and the page. `None`:
     /// it has none that counts.
-    pub(super) async fn reply_of<C: AnsweredHere + Sync>(
+    pub(super) async fn reply_of<C: PeerRequest>(
         &self,
         head: RequestHead,
         token: Token,

@@ -69,7 +69,7 @@ use super::cluster::Cluster;
 use super::hot_keys::HotKeys;
 use super::metrics::Metrics;
 use super::replica::Replica;
-use super::replica::requests::AnsweredHere;
+use super::replica::bulk::PeerRequest;
 use super::turns::Turns;
 use crate::domain::event;
 use crate::domain::key::{Key, Token};
@@ -233,7 +233,7 @@ impl Coordinator {
     /// Sends `request` to the node that holds its replica of `partition`, wherever that is. Repeats
     /// it while that node cannot be reached or refuses for a temporary reason. Returns the node
     /// that was asked last.
-    async fn ask_holder<C: AnsweredHere + Sync>(
+    async fn ask_holder<C: PeerRequest>(
         &self,
         head: RequestHead,
         partition: PartitionId,
@@ -249,7 +249,7 @@ impl Coordinator {
                 return (None, Err(NotSent::NotConnected.into()));
             };
             let answer = match view.peer(node) {
-                Some(peer) => peer.call_with_retry(head, request, retry).await,
+                Some(peer) => view.key_windows(node).call(peer, head, request, retry).await,
                 None => request.answer(self.replica.clone(), head).await.map_err(Into::into),
             };
             let Err(CallError::Refused(Refusal::NotHolder { ring })) = answer else {

@@ -3,8 +3,8 @@
 //!
 //! The own copy comes first, since it costs no message. Then come the live home replicas, starting
 //! after this node in the preference list. A node that is no home replica asks the one with the
-//! fewest open calls first: so a proxy spreads its load. Replicas whose copy was unverified a
-//! moment ago come later, and home replicas that are not live come last. A sloppy read asks a
+//! fewest open calls first: so a proxy spreads its load. Slow replicas come later, then those whose
+//! copy was unverified a moment ago, and last those that are not live. A sloppy read asks a
 //! fallback for each home that is not live, before those, since it may hold writes that the home
 //! missed, as hints. A hint counts as a reply; a fallback without a hint does not.
 //!
@@ -30,6 +30,7 @@ use crate::domain::ring::{Home, NodeIndex, PartitionId, ReplicaId};
 use crate::rpc::message::{Fetch, FetchHinted, Fetched, Replicate, RequestHead};
 use crate::rpc::{CallError, Peer, local_time};
 use crate::runtime::{mutant, rare, task, time};
+use crate::service::cluster::CallKind;
 use crate::service::replica::requests::AnsweredHere;
 use crate::storage::LocalCopy;
 
@@ -193,7 +194,10 @@ impl Coordinator {
             live.sort_by_key(|source| view.peer(source.home.node).map_or(0, Peer::in_flight));
         }
         let now = time::now();
-        live.sort_by_key(|source| self.was_unverified(source.home.node, now));
+        let slow = view.slow_among(live.iter().map(|source| source.home.node), CallKind::Read);
+        live.sort_by_key(|Source { home, .. }| {
+            (self.was_unverified(home.node, now), slow.contains(&home.node))
+        });
         let mut sources = live;
         if sloppy {
             // Each stands in for one home replica of its datacenter.
@@ -290,7 +294,9 @@ impl Coordinator {
         }
         let known = leaf.or_else(|| own.as_ref().map(|object| object.digest()));
         let request = Fetch { replica: home.replica, key: (*key).clone(), known };
+        let timer = view.time_call(home.node, CallKind::Read);
         let (node, answer) = self.ask_holder(*head, view.partition_of(key), &request).await;
+        timer.stop(answer.is_ok());
         let reply = match answer {
             Ok(Fetched::Object(object)) => Ok(Some(object)),
             Ok(Fetched::Same) => Ok(own.clone()),

@@ -41,6 +41,10 @@ const SLOW_FOR: Duration = Duration::from_secs(2);
 /// The registers that one listing reads at once.
 const READS_MAX: usize = 64;
 
+/// The expired registers whose tombstones are written at once. They share syncs, as the writes of
+/// clients do.
+const EXPIRIES_MAX: usize = 128;
+
 /// The state of this node as a proposer.
 #[derive(Default)]
 pub(super) struct Proposing {
@@ -213,7 +217,9 @@ impl Coordinator {
         let nodes = homes.iter().map(|home| home.node);
         let slow = lock(&self.proposing.slow);
         let responds = |node: &NodeIndex| {
-            view.is_live(*node) && slow.get(node).is_none_or(|until| *until <= now)
+            // Only evidence that competing proposers cannot cause: they make each other slow.
+            let is_sick = view.has_stalled_disk(*node) || view.lags(*node);
+            view.is_live(*node) && !is_sick && slow.get(node).is_none_or(|until| *until <= now)
         };
         let is_rival = rare::path(event::RareRivalProposer::NAME) || mutant("all-nodes-propose");
         let is_other = |node: &NodeIndex| Some(*node) != view.me() && !is_rival;
@@ -289,10 +295,14 @@ impl Coordinator {
 
     /// Writes the tombstones of expired `keys`, so that they can be collected.
     pub(in crate::service) async fn expire(self: &Arc<Self>, keys: impl IntoIterator<Item = Key>) {
-        for key in keys {
+        let read = |key: Key| async move {
             let deadline = time::now() + self.timeouts.copies;
             let head = RequestHead { request_id: key.token().0, deadline };
-            if self.read_register(head, &key).await.is_err() {
+            self.read_register(head, &key).await
+        };
+        let mut reads = stream::iter(keys).map(read).buffer_unordered(EXPIRIES_MAX);
+        while let Some(read) = reads.next().await {
+            if read.is_err() {
                 // The next search finds the others again.
                 return;
             }

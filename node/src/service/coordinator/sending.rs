@@ -70,7 +70,10 @@ impl Copies {
             return one;
         }
         one.asked = self.ask(home);
-        if one.asked.is_none() || rare::path(event::RareEarlyFallback::NAME) {
+        if one.asked.is_none()
+            || self.is_too_slow(home.node)
+            || rare::path(event::RareEarlyFallback::NAME)
+        {
             one.do_more(Duration::ZERO);
         }
         one

@@ -11,12 +11,12 @@ use crate::domain::listing::bucket::{BucketListing, Cursor};
 use crate::domain::ring::{NodeIndex, ReplicaId};
 use crate::rpc::message::{ListBucket, RequestHead};
 use crate::runtime::mutant;
-use crate::service::replica::requests::AnsweredHere;
+use crate::service::replica::bulk::PeerRequest;
 
 impl Coordinator {
     /// Like [`reply_of`](Self::reply_of), but a reply counts only if its node voted in the
     /// partition of `token` before and after it.
-    pub(super) async fn reply_of_voter<C: AnsweredHere + Sync>(
+    pub(super) async fn reply_of_voter<C: PeerRequest>(
         &self,
         head: RequestHead,
         token: Token,

@@ -138,7 +138,12 @@ impl Coordinator {
             ) => {
                 // Nothing was minted here, so another home replica may coordinate.
                 let request_id = head.request_id;
-                tracing::warn!(request_id, %key, %refusal, "not written here: forwarding");
+                tracing::debug!(request_id, %key, %refusal, "not written here: forwarding");
+                let is_alone = self.cluster.view().owners().len() == 1;
+                if is_alone && matches!(refusal, Refusal::Storage { .. }) {
+                    self.metrics.quorum_unmet.increment();
+                    return Err(refusal);
+                }
                 Box::pin(self.forward(head, key, intent, wanted, times)).await
             }
             outcome => outcome,
@@ -180,7 +185,9 @@ impl Coordinator {
         let held =
             self.own_replica(key.token()).ok_or_else(|| self.replica.partitions().not_holder())?;
         let since = time::now();
-        let minted = self.replica.write_at(key, intent, &stamping).await;
+        let minting = self.replica.write_at(key, intent, &stamping);
+        let late = |_| Err(self.unmet(head.deadline, self.acks_needed(wanted.level), 0, 0));
+        let minted = time::timeout_at(head.deadline, minting).await.unwrap_or_else(late);
         let queue =
             minted.as_ref().map_or_else(|_| time::now().since(since), |minted| minted.queue);
         times.has_read(since, queue);
@@ -278,6 +285,7 @@ impl Coordinator {
         let others = homes.iter().filter(|home| Some(home.replica) != served).filter(is_near);
         let sender =
             Copies::new(self.clone(), head, key.clone(), object.clone(), forwarded, wanted.sloppy);
+        sender.expect_acks(&view, &needs);
         let near = sender.begin(others.map(|home| (slot(home.replica), *home)));
         let far = sender.begin_far(&view, &needs);
         let mut pending = Pending { sender, near, far };

@@ -23,7 +23,7 @@ use crate::rpc::message::RequestHead;
 use crate::rpc::message::register::{Moment, Vote, Voted};
 use crate::rpc::{Peer, local_time};
 use crate::runtime::{mutant, task, time};
-use crate::service::cluster::View;
+use crate::service::cluster::{CallKind, View};
 
 /// A round that got its majorities.
 pub(super) struct Won {
@@ -175,7 +175,13 @@ impl Coordinator {
         (slot, request): (usize, Vote),
     ) -> (usize, Option<(NodeIndex, Voted)>) {
         let sent = local_time();
+        let view = self.cluster.view();
+        let reader = view.holder(partition, request.replica).filter(|_| request.offer.is_none());
+        let timer = reader.map(|node| view.time_call(node, CallKind::Read));
         let (node, voted) = self.ask_holder(head, partition, &request).await;
+        if let Some(timer) = timer {
+            timer.stop(voted.is_ok());
+        }
         if let (Some(node), Ok(voted)) = (node, &voted)
             && let Some(peer) = self.cluster.view().peer(node)
         {
@@ -217,9 +223,10 @@ impl Coordinator {
     fn requests(&self, view: &View, key: &Key, offer: Option<&Arc<Object>>) -> Vec<(usize, Vote)> {
         let partition = view.partition_of(key);
         let mut homes = view.homes(partition).to_vec();
+        let slow = view.slow_among(homes.iter().map(|home| home.node), CallKind::Read);
         homes.sort_by_key(|Home { node, .. }| {
             let load = view.peer(*node).map(Peer::in_flight);
-            (!view.is_live(*node), view.is_far(*node), load)
+            (!view.is_live(*node), view.is_far(*node), slow.contains(node), load)
         });
         let (own, moments) = (self.replica.moment(), lock(&self.proposing.moments));
         let moment_of = |node: NodeIndex| match Some(node) == view.me() {

@@ -1,0 +1,216 @@
+//! Tells a slow node from the others, so that requests can go around it.
+//!
+//! There are three kinds of evidence:
+//!
+//! | evidence | shows | costs |
+//! |---|---|---|
+//! | [`DiskState`], in each pong | a disk that hangs, is slow or is nearly full | nothing |
+//! | [`RoundTrips`] of pings | a slow link or processor | nothing |
+//! | [`Latency`] of calls | all else, even if only load shows it | a slow request now and then |
+//!
+//! As with Cassandra's dynamic snitch, the usual order of nodes holds until one is worse than the
+//! best by a clear factor, and a measurement expires, so that a node can recover. Slowness only
+//! changes the order in which nodes are asked. If all are slow, none is.
+
+use std::time::Duration;
+
+use starling_runtime::time::Instant;
+
+/// A new sample has this part in the average.
+const GAIN: u32 = 8;
+/// A measurement lasts so many times as long as its call. So a client spends a twentieth of its
+/// time on finding out that a node is still slow.
+const VALID_FACTOR: u32 = 20;
+const VALID_MIN: Duration = Duration::from_secs(1);
+const VALID_MAX: Duration = Duration::from_secs(60);
+/// What is expected of a node that was not called lately, unless it was faster than this.
+const EXPECTED: Duration = Duration::from_millis(10);
+/// Pings and syncs that differ by less than this are alike.
+const LAG_NOISE: Duration = Duration::from_millis(5);
+
+/// What a node tells about its disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DiskState {
+    /// It hangs or fails, so no write will be acked soon.
+    pub is_stalled: bool,
+    /// It is nearly full, so new values are refused.
+    pub is_low: bool,
+    /// The usual time of a sync.
+    pub sync: Duration,
+}
+
+impl DiskState {
+    /// Two flags in the low byte, and microseconds above it. A healthy disk of unknown speed is 0.
+    pub fn word(self) -> u64 {
+        (self.sync.as_micros() as u64) << 8
+            | u64::from(self.is_low) << 1
+            | u64::from(self.is_stalled)
+    }
+
+    /// The opposite of [`word`](Self::word).
+    pub const fn of_word(word: u64) -> Self {
+        Self {
+            is_stalled: word & 1 != 0,
+            is_low: word & 2 != 0,
+            sync: Duration::from_micros(word >> 8),
+        }
+    }
+}
+
+/// The times of the last pings of one peer.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RoundTrips {
+    last: [Duration; 6],
+    least: Option<Duration>,
+}
+
+impl RoundTrips {
+    /// Adds the time of a ping.
+    pub fn record(&mut self, took: Duration) {
+        self.last.rotate_right(1);
+        self.last[0] = took;
+        self.least = Some(self.least.map_or(took, |least| least.min(took)));
+    }
+
+    /// By how much pings are slower than this link has been at its best. So a node is not slow for
+    /// being in another zone. A single slow ping does not count.
+    pub fn lag(&self) -> Duration {
+        let mut sorted = self.last;
+        sorted.sort_unstable();
+        sorted[sorted.len() - 2].saturating_sub(2 * self.least())
+    }
+
+    /// The shortest time so far.
+    pub fn least(&self) -> Duration {
+        self.least.unwrap_or_default()
+    }
+}
+
+/// True if the `lag` of a node's pings or syncs stands out from the `best` of other nodes.
+pub fn stands_out(lag: Duration, best: impl FnOnce() -> Option<Duration>) -> bool {
+    lag > LAG_NOISE && best().is_some_and(|best| lag > 3 * best + LAG_NOISE)
+}
+
+/// How long one peer takes for one kind of call.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Latency {
+    average: Option<Duration>,
+    valid_until: Instant,
+    /// True if the average had expired when the open calls began.
+    is_retried: bool,
+    open_calls: u32,
+    /// Since when calls are open and none has ended.
+    waiting_since: Instant,
+    succeeded_at: Option<Instant>,
+}
+
+impl Latency {
+    /// Notes that a call begins.
+    pub fn begin(&mut self, now: Instant) {
+        if self.open_calls == 0 {
+            self.waiting_since = now;
+            self.is_retried = now >= self.valid_until;
+        }
+        self.open_calls += 1;
+    }
+
+    /// Notes the end of a call. One that failed or was dropped shows only a lower bound.
+    pub fn end(&mut self, now: Instant, took: Duration, has_succeeded: bool) {
+        self.open_calls -= 1;
+        self.waiting_since = now;
+        self.succeeded_at = has_succeeded.then_some(now);
+        let before = self.average.unwrap_or(took.min(EXPECTED));
+        let is_retried = std::mem::take(&mut self.is_retried);
+        let average = if took < before && !has_succeeded {
+            before
+        } else if took < before && is_retried {
+            took
+        } else {
+            (before * (GAIN - 1) + took) / GAIN
+        };
+        self.average = Some(average);
+        self.valid_until = now + (took.max(average) * VALID_FACTOR).clamp(VALID_MIN, VALID_MAX);
+    }
+
+    /// `None`: the measurement has expired, so the next call should try this peer.
+    fn current(&self, now: Instant) -> Option<Duration> {
+        if self.open_calls == 0 {
+            return self.average.filter(|_| now < self.valid_until);
+        }
+        Some(self.average.unwrap_or(EXPECTED).max(now.since(self.waiting_since) / GAIN))
+    }
+
+    /// True if the last call has succeeded, and so lately that a ping would tell no more.
+    pub fn has_just_succeeded(&self, now: Instant) -> bool {
+        self.succeeded_at.is_some_and(|at| now.since(at) <= LAG_NOISE)
+    }
+
+    /// What a call would probably take.
+    pub fn expected(&self, now: Instant) -> Duration {
+        self.current(now).unwrap_or_else(|| self.average.unwrap_or(EXPECTED).min(EXPECTED))
+    }
+
+    /// True if calls take over twice as long as at the `best` node, plus `noise`.
+    pub fn is_slow(&self, now: Instant, best: Duration, noise: Duration) -> bool {
+        self.average.is_some() && self.current(now).is_some_and(|own| own > 2 * best + noise)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    fn at(ms: u32) -> Instant {
+        Instant::default() + ms * MS
+    }
+
+    fn call(latency: &mut Latency, from_ms: u32, took_ms: u32, has_succeeded: bool) {
+        latency.begin(at(from_ms));
+        latency.end(at(from_ms + took_ms), took_ms * MS, has_succeeded);
+    }
+
+    #[test]
+    fn a_slow_peer_is_tried_again_by_one_call_and_can_recover() {
+        let is_slow = |latency: &Latency, ms| latency.is_slow(at(ms), 2 * MS, MS);
+        let mut latency = Latency::default();
+        call(&mut latency, 0, 2, true);
+        call(&mut latency, 10, 20, true);
+        assert!(!is_slow(&latency, 30), "one slow sync changes nothing");
+        call(&mut latency, 100, 400, true);
+        assert!(is_slow(&latency, 8_499) && !is_slow(&latency, 8_500));
+        call(&mut latency, 9_000, 1, false);
+        assert!(is_slow(&latency, 9_001), "a quick refusal is no recovery");
+        latency.begin(at(20_000));
+        assert!(is_slow(&latency, 20_001), "others wait for the result");
+        latency.end(at(20_002), 2 * MS, true);
+        assert!(!is_slow(&latency, 20_002));
+        latency.begin(at(20_010));
+        assert!(is_slow(&latency, 20_100), "a call that hangs counts before it ends");
+    }
+
+    #[test]
+    fn a_link_lags_if_it_has_become_slower_than_the_others() {
+        let lags = |pings_ms: &[u32], best_ms: u32| {
+            let mut trips = RoundTrips::default();
+            for ms in pings_ms {
+                trips.record(*ms * MS);
+            }
+            stands_out(trips.lag(), || Some(best_ms * MS))
+        };
+        assert!(lags(&[1, 50, 50], 0));
+        assert!(!lags(&[1, 50, 50], 20), "all are slow");
+        assert!(!lags(&[50, 50, 50], 0), "it is far away");
+        assert!(!lags(&[1, 900, 1], 0));
+        assert!(!lags(&[1, 50, 50, 1, 1, 1, 1, 1], 0));
+    }
+
+    #[test]
+    fn a_disk_state_survives_the_wire() {
+        let state = DiskState { is_stalled: false, is_low: true, sync: 3 * MS };
+        assert_eq!(DiskState::of_word(state.word()), state);
+        assert_eq!(DiskState::of_word(0), DiskState::default());
+    }
+}
