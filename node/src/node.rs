@@ -275,7 +275,7 @@ impl Node {
             Timeouts { slow_request, ..Timeouts::default() },
         ));
         let mut background =
-            start_background(&config, &replica, &cluster, &metrics, &gossip, acceptor);
+            start_background(&config, &replica, &cluster, &metrics, &gossip, acceptor, &secrets);
         let registers = Registers::start(coordinator.clone(), background.anti_entropy.clone());
         background.workers.push(Arc::new(registers));
         background.workers.push(Arc::new(PolicyWorker::start(background.ring.clone(), &policies)));
@@ -514,6 +514,7 @@ fn start_background(
     metrics: &Arc<Metrics>,
     gossip: &Gossip,
     acceptor: Acceptor,
+    secrets: &CurrentSecrets,
 ) -> Background {
     let engine = replica.engine();
     let config::AntiEntropy { period_ms, bytes_per_s, wide_bytes_per_s } = config.anti_entropy;
@@ -546,13 +547,16 @@ fn start_background(
         acceptor,
     ));
     let transfer = Transfer::start(ring.clone(), governor, autojoin);
-    let observer = Arc::new(Observer::new(
-        (cluster.clone(), gossip.clone()),
-        ring.clone(),
-        handoff.clone(),
-        metrics.clone(),
-        [config.replication.r, config.replication.w],
-    ));
+    let observer = Arc::new(
+        Observer::new(
+            (cluster.clone(), gossip.clone()),
+            ring.clone(),
+            handoff.clone(),
+            metrics.clone(),
+            [config.replication.r, config.replication.w],
+        )
+        .with_secrets(secrets.clone()),
+    );
 
     let quiet = quiet(Duration::from_millis(config.timeouts.request_max_ms));
     // Each raise is told to all members, so the members of a large ring raise less often.

@@ -172,3 +172,36 @@ tests:
       - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
         eval_time: 20m
         exp_samples: [{ labels: '{alertname="StarlingClockOff",instance="c"}', value: 1 }]
+
+  - name: dead keys grow during a restart, and later for good
+    interval: 1m
+    input_series:
+      - { series: 'starling_members{job="s",state="up"}', values: "3x100" }
+      - { series: 'starling_dead_keys_growing{job="s",instance="a"}', values: "0x10 1x3 0x15 1x30" }
+    promql_expr_test:
+      - { expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 20m, exp_samples: [] }
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 45m
+        exp_samples: [{ labels: '{alertname="StarlingDeadKeysGrow"}', value: 1 }]
+
+  - name: a certificate has two weeks and ten minutes left
+    interval: 1m
+    input_series:
+      - { series: 'starling_members{job="s",state="up"}', values: "3x100" }
+      - { series: 'starling_certificate_expiry_seconds{job="s",instance="a"}', values: "1210200x60" }
+    promql_expr_test:
+      - { expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 10m, exp_samples: [] }
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 20m
+        exp_samples: [{ labels: '{alertname="StarlingCertificateExpires"}', value: 1 }]
+
+  - name: a node takes no new values
+    interval: 1m
+    input_series:
+      - { series: 'starling_members{job="s",state="up"}', values: "3x100" }
+      - { series: 'starling_disk_low{job="s",instance="a"}', values: "0x10 1x10" }
+    promql_expr_test:
+      - { expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 10m, exp_samples: [] }
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples: [{ labels: '{alertname="StarlingDisk"}', value: 1 }]

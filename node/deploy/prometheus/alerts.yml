@@ -30,12 +30,28 @@ groups:
           action: Start {{ $labels.owner }} again, or replace it. If it is up, its log says why it takes no hints.
 
       - alert: StarlingDisk
-        expr: starling_disk_free_bytes / starling_disk_size_bytes < 0.1 or starling_log_stalled > 0
+        expr: starling_disk_free_bytes / starling_disk_size_bytes < 0.1 or starling_log_stalled > 0 or starling_disk_low > 0
         for: 1m
         labels: { severity: page }
         annotations:
           summary: The disk of {{ $labels.instance }} is over 90 % full, or the node cannot write to it.
-          action: Ask its /health/ready for the reason. Make room, add nodes, or give the node a new disk.
+          action: See the reason in `starling status`. Make room, add nodes, or give the node a new disk.
+
+      - alert: StarlingDeadKeysGrow
+        expr: max by (job) (avg_over_time(starling_dead_keys_growing[10m])) > 0.5
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: Keys are deleted or expire faster than they are collected, so the disks fill.
+          action: Start or remove the storage nodes that are down. `starling status` shows what the collection waits for.
+
+      - alert: StarlingCertificateExpires
+        expr: starling_certificate_expiry_seconds - time() < 14 * 86400
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: The certificate of {{ $labels.instance }} expires within two weeks, or has expired.
+          action: Replace the files in `security.certificate` and `security.key`. The node needs no restart.
 
       - alert: StarlingQuorumUnmet
         expr: |

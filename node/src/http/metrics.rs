@@ -21,6 +21,7 @@ use crate::runtime::fs::{self};
 use crate::runtime::time;
 use crate::service::cluster::View;
 use crate::service::hints::OwnerStats;
+use crate::service::ring::condition::SPACE_WITHIN;
 use crate::storage::Stats;
 
 /// Most peers, and most owners of hints, that have samples of their own.
@@ -62,10 +63,20 @@ async fn process(app: &App, text: &mut Text) {
     if let Some(bytes) = memory_bytes() {
         text.gauge("starling_memory_bytes", "Memory of the process.", bytes);
     }
-    if let Ok(disk) = fs::space(&app.config.data).await {
+    if let Ok(Ok(disk)) = time::timeout(SPACE_WITHIN, fs::space(&app.config.data)).await {
         text.gauge("starling_disk_free_bytes", "Free space on the disk of the data.", disk.free);
         text.gauge("starling_disk_size_bytes", "Size of the disk of the data.", disk.size);
     }
+    let is_low = app.replica.engine().why_no_new_values().is_some();
+    let help = "1 while the node takes no new values: its disk is nearly full.";
+    text.gauge("starling_disk_low", help, u8::from(is_low));
+    let help = "When the certificate in security.certificate expires, in Unix time.";
+    let mut expiry = text.metric(Kind::Gauge, "starling_certificate_expiry_seconds", help);
+    if let Some(validity) = app.secrets.certificate_validity() {
+        expiry.add(&[], validity.until_s);
+    }
+    let help = "Log lines that were dropped because stderr did not take them.";
+    text.counter("starling_log_lines_dropped", help, crate::logging::dropped_lines());
     text.gauge("starling_ready", "1 while the node serves.", u8::from(app.is_ready()));
 }
 
@@ -104,7 +115,7 @@ fn log(stats: &Stats, text: &mut Text) {
     syncs.add_durations(&[], &stats.sync_times);
     let help = "Writes to the commit log that failed and were tried again.";
     text.counter("starling_log_sync_failures", help, stats.failures);
-    let help = "1 while the commit log takes no writes: the disk is full or fails.";
+    let help = "1 while the commit log takes no writes: the disk is full, fails or hangs.";
     text.gauge("starling_log_stalled", help, u8::from(stats.stalled.is_some()));
 }
 
@@ -266,6 +277,11 @@ fn repair(app: &App, stats: &Stats, text: &mut Text) {
     text.gauge("starling_quarantined_tables", help, kept.tables);
     let help = "Values that an older or damaged copy discarded, and no operator has acknowledged.";
     text.gauge("starling_quarantined_values", help, kept.values + kept.overflow);
+    let backlog = app.replica.partitions().backlog();
+    let help = "Deleted and expired keys whose collection this node has yet to finish.";
+    text.gauge("starling_dead_keys", help, backlog.dead());
+    let help = "1 while keys are deleted or expire faster than they are collected.";
+    text.gauge("starling_dead_keys_growing", help, u8::from(backlog.grows_since().is_some()));
     let help = "Old actors that were dropped from keys' contexts.";
     text.counter("starling_pruned_actors", help, app.replica.pruned());
 }

@@ -151,7 +151,7 @@ fn renewed_certificate_reaches_clients_without_a_restart() {
         let trust = Trust::in_authorities(vec![authority], "kv.example").unwrap();
         let shown = async || {
             let stream = TcpStream::connect(http).await.unwrap();
-            let certificate = trust.connect(stream).await.unwrap().certificate().unwrap();
+            let certificate = trust.connect(stream).await.ok()?.certificate().unwrap();
             ["rsa", "ecdsa"]
                 .into_iter()
                 .find(|name| certificate == CertificateDer::from_pem_slice(&pem(name)).unwrap())
@@ -168,6 +168,25 @@ fn renewed_certificate_reaches_clients_without_a_restart() {
         })
         .await;
         assert_eq!(shown().await, Some("rsa"));
+
+        let mut client = processes.credentials.client(http);
+        let mut read = async |target: &str| {
+            let response = client.send(Request::get(target), soon()).await.unwrap();
+            String::from_utf8(response.body.to_vec()).unwrap()
+        };
+        assert!(read("/metrics").await.contains("certificate_expiry_seconds 253402300799\n"));
+        assert!(!read("/v1/cluster/overview").await.contains("certificate"));
+        std::fs::write(&certificate, pem("expired")).unwrap();
+        let mut check = Command::new(env!("CARGO_BIN_EXE_starling"));
+        let checked = check.args(["config", "--check"]).arg(&config).output().unwrap();
+        let printed = String::from_utf8(checked.stdout).unwrap();
+        assert!(checked.status.success() && printed.contains("kv.pem expired"), "{printed}");
+        until("the status names the expiry", async || {
+            let overview = read("/v1/cluster/overview").await;
+            if overview.contains("The certificate of n1 expired") { Ok(()) } else { Err(overview) }
+        })
+        .await;
+        assert!(read("/metrics").await.contains("certificate_expiry_seconds 1585612801\n"));
 
         std::fs::write(&certificate, pem("ecdsa")).unwrap();
         until("clients get the new certificate", async || match shown().await {

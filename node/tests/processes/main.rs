@@ -26,6 +26,7 @@ mod descriptors;
 mod embedded;
 mod encryption;
 mod export;
+mod host_faults;
 mod leases;
 mod linearizable;
 mod load;

@@ -79,7 +79,7 @@ fn logs_that_take_no_writes(state: &State) -> Vec<Finding> {
             what: format!("{} takes no writes: {reason}", node.name),
             since: None,
             todo:
-                "Make room on its disk, or replace the disk. The node tries again by itself, and \
+                "Make room on its disk, or repair or replace it. The node tries again by itself, and \
                    others keep its writes meanwhile."
                     .to_owned(),
         })

@@ -15,6 +15,7 @@ mod clocks;
 mod findings;
 mod majorities;
 mod network;
+mod outlook;
 mod quarantine;
 mod report;
 mod traffic;
@@ -27,6 +28,7 @@ use tokio::sync::Mutex;
 
 pub use self::findings::Finding;
 use self::network::Network;
+use self::outlook::Outlook;
 use self::quarantine::{FullReport, Quarantined};
 pub use self::report::{Doubt, KeptHints, Report};
 pub use self::traffic::Traffic;
@@ -36,6 +38,7 @@ use super::gossip::Gossip;
 use super::hints::Handoff;
 use super::metrics::Metrics;
 use super::ring::RingKeeper;
+use super::secrets::CurrentSecrets;
 use crate::domain::membership::Health;
 use crate::domain::quorum::Level;
 use crate::domain::ring::PartitionId;
@@ -173,6 +176,7 @@ pub struct Observer {
     metrics: Arc<Metrics>,
     /// The levels of reads and writes that name none.
     levels: [Level; 2],
+    secrets: CurrentSecrets,
     /// Held while nodes are asked: all that ask meanwhile get the same answer.
     last: Mutex<Option<Look>>,
 }
@@ -192,6 +196,8 @@ struct Details {
     quarantined: Quarantined,
     #[serde(flatten)]
     network: Network,
+    #[serde(flatten)]
+    outlook: Outlook,
 }
 
 /// How far the change of the ring is, and since when.
@@ -211,7 +217,13 @@ impl Observer {
         metrics: Arc<Metrics>,
         levels: [Level; 2],
     ) -> Self {
-        Self { cluster, gossip, ring, handoff, metrics, levels, last: Mutex::default() }
+        let secrets = CurrentSecrets::default();
+        Self { cluster, gossip, ring, handoff, metrics, levels, secrets, last: Mutex::default() }
+    }
+
+    /// Also reports on the certificate among `secrets`.
+    pub(crate) fn with_secrets(self, secrets: CurrentSecrets) -> Self {
+        Self { secrets, ..self }
     }
 
     /// What this node tells about itself.
@@ -254,9 +266,14 @@ impl Observer {
             report: self.report(),
             quarantined: self.quarantined(),
             condition,
+            outlook: self.outlook(),
             strangers: self.gossip.strangers(),
         };
         serde_json::to_vec(&full).expect("names, numbers and texts are valid JSON")
+    }
+
+    fn outlook(&self) -> Outlook {
+        Outlook::of(self.ring.replica(), &self.secrets)
     }
 
     fn quarantined(&self) -> Quarantined {
@@ -327,9 +344,14 @@ impl Observer {
         let quorums = self.quorums(view, &nodes);
         let state = State { nodes, ring, quorums };
         let mut findings = findings::findings(&state);
+        // A full disk is the cause of most other findings. A stalled log has its own.
+        let logs = |node: &Node| node.report().is_some_and(|report| report.log_stalled.is_none());
+        let logging = state.nodes.iter().zip(&details).filter(|(node, _)| logs(node));
+        let full = logging.filter_map(|(node, details)| details.outlook.disk_finding(&node.name));
+        // Only a lost quorum of all buckets is worse.
+        let at = usize::from(state.quorums.short > 0);
+        findings.splice(at..at, full);
         if self.ring.replica().has_registers() {
-            // Only a lost quorum of all buckets is worse.
-            let at = usize::from(state.quorums.short > 0);
             findings.splice(at..at, majorities::finding(view.ring(), &state.nodes));
         }
         if let Some(doubt) = self.gossip.doubt() {
@@ -340,6 +362,7 @@ impl Observer {
         findings.extend(clocks::findings(&self.cluster, &state.nodes));
         for (node, details) in state.nodes.iter().zip(details) {
             findings.extend(details.network.findings(&node.name));
+            findings.extend(details.outlook.findings(&node.name));
             findings.extend(details.quarantined.findings(&node.name));
         }
         Look { overview: Arc::new(Overview { taken_at, state, findings }), moved }
@@ -385,7 +408,10 @@ impl Observer {
                 stuck_links: self.ring.stuck_links(),
                 strangers: self.gossip.strangers(),
             };
-            return (node, Details { quarantined: self.quarantined(), network });
+            return (
+                node,
+                Details { quarantined: self.quarantined(), network, outlook: self.outlook() },
+            );
         };
         let mut details = Details::default();
         match node.health {

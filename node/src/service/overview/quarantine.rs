@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::outlook::Outlook;
 use super::{Finding, Report};
 use crate::service::replica::Replica;
 use crate::service::ring::condition::Condition;
@@ -27,6 +28,8 @@ pub(super) struct FullReport {
     pub(super) quarantined: Quarantined,
     #[serde(flatten)]
     pub(super) condition: Condition,
+    #[serde(flatten)]
+    pub(super) outlook: Outlook,
     pub(super) strangers: Vec<String>,
 }
 
