@@ -71,6 +71,14 @@ jobs:
           ./starling-sim sweep --search gossip,handoff,anti-entropy,small --count 100000 \
             --base "$((GITHUB_RUN_NUMBER * 1000000 + PART * 100000))" --time-budget 10m \
             --keep-going --minimize --summary "$GITHUB_STEP_SUMMARY"
+      - name: Under steady load
+        if: ${{ !cancelled() && github.event_name == 'schedule' }}
+        env:
+          PART: ${{ matrix.part }}
+        run: |
+          ./starling-sim sweep --search backlog,sickness --count 100000 \
+            --base "$((GITHUB_RUN_NUMBER * 1000000 + PART * 100000))" --time-budget 5m \
+            --keep-going --summary "$GITHUB_STEP_SUMMARY"
       - name: A page for each failure that was minimized
         if: ${{ failure() }}
         run: |

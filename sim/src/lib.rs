@@ -12,6 +12,7 @@
 //! | [`plan`] | all that one run will do, as plain data; how seeds become plans |
 //! | `run` | the run itself: nodes, clients, faults, healing, evidence (simulated world only) |
 //! | `protocols` | gossip, hinted handoff or anti-entropy alone (simulated world only) |
+//! | `load` | small clusters under steady load (simulated world only) |
 //! | [`events`] | the events that the node is known to note |
 //! | [`coverage`] | which events of nodes met in many runs, and which never did |
 //! | [`mutants`] | the bugs that are planted in the node, to measure what runs find |
@@ -42,6 +43,8 @@ pub mod crash;
 pub mod events;
 pub mod history;
 pub mod import;
+#[cfg(madsim)]
+mod load;
 pub mod measure;
 pub mod mutants;
 #[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs use all of it"))]

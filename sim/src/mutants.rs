@@ -23,6 +23,12 @@ pub fn easy() -> impl Iterator<Item = Mutant> {
     all().filter(|mutant| list::EASY.contains(&mutant.name))
 }
 
+/// True if only runs under steady load can find the mutant called `name`.
+#[cfg(madsim)]
+pub(crate) fn needs_load(name: &str) -> bool {
+    list::LOAD.iter().any(|(own, _)| *own == name)
+}
+
 /// The mutant called `name`.
 ///
 /// # Errors

@@ -3,6 +3,7 @@
 use starling_harness::subject::Search;
 
 use crate::plan::any::AnyPlan;
+use crate::plan::load::LoadPlan;
 use crate::plan::protocol::{Protocol, ProtocolPlan};
 use crate::plan::{SMALL_SEEDS, Scenario};
 use crate::sweep::floors::HEADLINES;
@@ -19,7 +20,13 @@ pub(crate) const ALL: &[Search<AnyPlan>] = &[
         per_main_seed: 6,
         draw: |seed| AnyPlan::Cluster(Scenario::draw_small(seed)),
     },
+    load("backlog", |seed| AnyPlan::Load(LoadPlan::draw_backlog(seed))),
+    load("sickness", |seed| AnyPlan::Load(LoadPlan::draw_sickness(seed))),
 ];
+
+const fn load(name: &'static str, draw: fn(u64) -> AnyPlan) -> Search<AnyPlan> {
+    Search { name, headline: "", in_sweep: 0, in_explore: 0, per_main_seed: 0, draw }
+}
 
 const fn protocol(
     protocol: Protocol,

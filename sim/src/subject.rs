@@ -8,10 +8,12 @@ use starling_harness::sweep::{Checks, Figures};
 
 use crate::page::{self, Record};
 use crate::plan::any::AnyPlan;
+use crate::plan::load::LoadPlan;
+use crate::plan::protocol::ProtocolPlan;
 use crate::plan::{self, Action, FaultKind, PlanError, SMALLEST, Scenario};
 use crate::{events, mutants, oracle, searches, shrink, sweep};
 #[cfg(madsim)]
-use crate::{protocols, run};
+use crate::{load, protocols, run};
 
 /// Starling's nodes.
 #[derive(Default)]
@@ -93,8 +95,10 @@ impl Subject for Store {
 
     fn run(&self, plan: &AnyPlan, keeping: Keeping) -> (Report, Vec<String>) {
         #[cfg(madsim)]
-        if let AnyPlan::Protocol(plan) = plan {
-            return protocols::run(plan, keeping);
+        match plan {
+            AnyPlan::Protocol(plan) => return protocols::run(plan, keeping),
+            AnyPlan::Load(plan) => return load::run(plan, keeping),
+            AnyPlan::Cluster(_) => {}
         }
         let plan = plan.cluster().expect(WRONG_BUILD);
         match refusal(plan, Workload::Store) {
@@ -105,8 +109,10 @@ impl Subject for Store {
 
     fn story(&self, plan: &AnyPlan) -> Story {
         #[cfg(madsim)]
-        if let AnyPlan::Protocol(plan) = plan {
-            return protocols::story(plan);
+        match plan {
+            AnyPlan::Protocol(plan) => return protocols::story(plan),
+            AnyPlan::Load(plan) => return load::story(plan),
+            AnyPlan::Cluster(_) => {}
         }
         let plan = plan.cluster().expect(WRONG_BUILD);
         let (report, record) = match refusal(plan, Workload::Store) {
@@ -133,8 +139,8 @@ impl Subject for Store {
     fn details(&self, plan: &AnyPlan) -> Vec<String> {
         match plan {
             AnyPlan::Cluster(plan) => shrink::details(plan),
-            AnyPlan::Protocol(plan) => {
-                (0..plan.rare.len()).map(|at| format!("/rare/{at}")).collect()
+            AnyPlan::Protocol(ProtocolPlan { rare, .. }) | AnyPlan::Load(LoadPlan { rare, .. }) => {
+                (0..rare.len()).map(|at| format!("/rare/{at}")).collect()
             }
         }
     }

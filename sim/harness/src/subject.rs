@@ -156,7 +156,8 @@ pub struct Search<P> {
     pub in_sweep: u64,
     /// `explore` runs so many, if the subject has no trial.
     pub in_explore: u64,
-    /// The number of its seeds that `mutants` tries for each one of the main search.
+    /// The number of its seeds that `mutants` tries for each one of the main search. 0 is for a
+    /// search with long runs, which gets one seed for every eight.
     pub per_main_seed: u64,
     /// The plan of a seed.
     pub draw: fn(u64) -> P,

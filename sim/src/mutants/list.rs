@@ -19,6 +19,7 @@ pub(super) const CLASSES: &[(&str, &[Bug])] = &[
     ("rings", RINGS),
     ("HTTP", HTTP),
     ("liveness", LIVENESS),
+    ("liveness", LOAD),
     ("security", SECURITY),
     ("registers", REGISTERS),
 ];
@@ -544,4 +545,11 @@ const REGISTERS: &[Bug] = &[
     ("register-counts-one-datacenter", "a register needs a majority of the local replicas alone"),
     ("register-counts-only-the-new-majority", "while N changes, the old majority is not needed"),
     ("all-nodes-propose", "commands are not sent to one proposer"),
+];
+
+/// Those that only runs under steady load can find.
+pub(super) const LOAD: &[Bug] = &[
+    ("overflowed-partitions-take-turns", "dead keys beyond the list are found at a fixed rate"),
+    ("values-fill-the-whole-disk", "new values take the room that deletes and compaction need"),
+    ("slow-node-keeps-its-place", "reads and forwarded writes go to a slow node as to any other"),
 ];

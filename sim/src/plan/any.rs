@@ -1,10 +1,11 @@
-//! A plan file of either kind.
+//! A plan file of any kind.
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use starling_harness::internal::Aim;
 use starling_harness::plan::{Cause, Fault, Header, Plan, Reseed, Stage};
 
+use super::load::LoadPlan;
 use super::protocol::ProtocolPlan;
 use super::{PlanError, Scenario};
 
@@ -14,19 +15,22 @@ use super::{PlanError, Scenario};
 pub(crate) enum AnyPlan {
     Cluster(Scenario),
     Protocol(ProtocolPlan),
+    Load(LoadPlan),
 }
 
-/// The field that tells the kinds apart.
+/// The fields that tell the kinds apart.
 #[derive(Deserialize)]
 struct Kind {
     protocol: Option<IgnoredAny>,
+    load: Option<IgnoredAny>,
 }
 
 impl AnyPlan {
     pub(crate) fn from_json(text: &str) -> Result<Self, PlanError> {
         let text = text.trim_start_matches('\u{feff}');
         match serde_json::from_str(text) {
-            Ok(Kind { protocol: Some(_) }) => ProtocolPlan::from_json(text).map(Self::Protocol),
+            Ok(Kind { load: Some(_), .. }) => LoadPlan::from_json(text).map(Self::Load),
+            Ok(Kind { protocol: Some(_), .. }) => ProtocolPlan::from_json(text).map(Self::Protocol),
             Err(error) if error.is_syntax() || error.is_eof() => Err(error.into()),
             Ok(_) | Err(_) => Scenario::from_json(text).map(Self::Cluster),
         }
@@ -35,7 +39,7 @@ impl AnyPlan {
     pub(crate) const fn cluster(&self) -> Option<&Scenario> {
         match self {
             Self::Cluster(plan) => Some(plan),
-            Self::Protocol(_) => None,
+            Self::Protocol(_) | Self::Load(_) => None,
         }
     }
 }
@@ -45,6 +49,7 @@ impl Plan for AnyPlan {
         match self {
             Self::Cluster(plan) => plan.header(),
             Self::Protocol(plan) => plan.header(),
+            Self::Load(plan) => plan.header(),
         }
     }
 
@@ -52,6 +57,7 @@ impl Plan for AnyPlan {
         match self {
             Self::Cluster(plan) => plan.set_header(header),
             Self::Protocol(plan) => plan.set_header(header),
+            Self::Load(plan) => plan.set_header(header),
         }
     }
 
@@ -59,6 +65,7 @@ impl Plan for AnyPlan {
         match self {
             Self::Cluster(plan) => plan.stage(),
             Self::Protocol(plan) => plan.stage(),
+            Self::Load(plan) => plan.stage(),
         }
     }
 
@@ -66,6 +73,7 @@ impl Plan for AnyPlan {
         match self {
             Self::Cluster(plan) => plan.to_json(),
             Self::Protocol(plan) => plan.to_json(),
+            Self::Load(plan) => plan.to_json(),
         }
     }
 

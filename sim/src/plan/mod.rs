@@ -30,6 +30,7 @@ pub(crate) mod extras;
 mod fault;
 pub(crate) mod incidents;
 mod json;
+pub(crate) mod load;
 mod operation;
 pub(crate) mod outage;
 pub(crate) mod protocol;

@@ -6,4 +6,5 @@ mod clusters;
 mod crash_points;
 mod examples;
 mod folders;
+mod strain;
 mod timing;
