@@ -194,6 +194,27 @@ const MEASUREMENTS: &[Measurement] = &[
         ],
     },
     Measurement {
+        command: "run --release --manifest-path tests/peer_bench/Cargo.toml lasting",
+        figures: &[
+            plain("15 minutes of TTLs and deletes: writes per second", &["\nall:"]),
+            plain("the same: failed writes", &["\nall:", "writes/s,"]),
+            plain("the same: disk in the last third, relative to the second", &["\ndisk,", " = "]),
+            plain(
+                "the same: memory in the last third, relative to the second",
+                &["\nmemory,", " = "],
+            ),
+            plain("the same: p99 in the last third, relative to the first", &["\np99,", " = "]),
+            Figure { unit: " ms", ..plain("the same: p99", &["\nall:", " p99 "]) },
+        ],
+    },
+    Measurement {
+        command: "run --release --manifest-path tests/peer_bench/Cargo.toml hung-disk",
+        figures: &[
+            peer("PUT with one hung disk, relative to that node dead", &["PUT, hung", " = "]),
+            peer("GET with one hung disk, relative to that node dead", &["GET, hung", " = "]),
+        ],
+    },
+    Measurement {
         command: "sim-fast replay tests/every-fault-on-five-nodes.json",
         figures: &[plain(
             "simulator: simulated seconds per second, five nodes, one core",

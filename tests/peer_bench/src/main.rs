@@ -4,11 +4,16 @@
 //! peer-bench peers    with those of `etcd` and `valkey-server` that are on PATH
 //! peer-bench size     with 100,000 and with 1,000,000 keys
 //! peer-bench cas      a linearizable bucket beside etcd, and its pause when a node dies or hangs
+//! peer-bench lasting [MINUTES]    TTLs and deletes for 15 minutes, or another multiple of 3
+//! peer-bench hung-disk            one node whose syncs hang, beside one that is dead
+//! peer-bench against BINARY       beside another build of Starling
 //! ```
 //!
 //! `STARLING` names the binary to measure. Without it, this checkout's release build is used.
 
 mod etcd;
+mod hung_disk;
+mod lasting;
 mod load;
 mod ordinary;
 mod pause;
@@ -33,13 +38,19 @@ const KEYS: u32 = 10_000;
 const ROUNDS: usize = 7;
 const TURN: Duration = Duration::from_secs(2);
 
+const USAGE: &str =
+    "usage: peer-bench peers | size | cas | lasting [MINUTES] | hung-disk | against BINARY";
+
 fn main() -> ExitCode {
     let run = async {
         match std::env::args().nth(1).as_deref() {
             Some("peers") => peers(&binary()?).await,
             Some("size") => size::run(&binary()?).await,
             Some("cas") => cas(&binary()?).await,
-            _ => Err("usage: peer-bench peers | size | cas".into()),
+            Some("lasting") => lasting::run(&binary()?, third_minutes()?).await,
+            Some("hung-disk") => hung_disk::run(&binary()?).await,
+            Some("against") => against(&binary()?).await,
+            _ => Err(USAGE.into()),
         }
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -64,6 +75,24 @@ fn binary() -> Result<PathBuf> {
         return Err("cannot build the node".into());
     }
     Ok(root.join("target/release/starling"))
+}
+
+fn third_minutes() -> Result<u32> {
+    match std::env::args().nth(2).map_or(Ok(15), |text| text.parse::<u32>()) {
+        Ok(minutes @ 3..=120) if minutes % 3 == 0 => Ok(minutes / 3),
+        Ok(_) | Err(_) => Err("the minutes must be a multiple of 3, up to 120".into()),
+    }
+}
+
+async fn against(binary: &Path) -> Result<()> {
+    let other = std::path::absolute(std::env::args_os().nth(2).ok_or(USAGE)?)?;
+    let mut ours = Load::fill(starling::start(binary).await?, KEYS, starling::connect).await?;
+    let mut theirs = Load::fill(starling::start(&other).await?, KEYS, starling::connect).await?;
+    for (what, work) in [("PUT W=2", Work::Put), ("GET R=2", Work::Get), ("GET R=1", Work::GetOne)]
+    {
+        compare(what, (&mut ours, work), (&mut theirs, work)).await?;
+    }
+    Ok(())
 }
 
 async fn peers(binary: &Path) -> Result<()> {

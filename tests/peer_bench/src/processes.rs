@@ -92,7 +92,8 @@ impl Processes {
 
 impl Drop for Processes {
     fn drop(&mut self) {
-        for child in &mut self.children {
+        // The last first: a tracer would keep its process from ending.
+        for child in self.children.iter_mut().rev() {
             // Both fail if it has ended already.
             let _ended = child.kill();
             let _ended = child.wait();

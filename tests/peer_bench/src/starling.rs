@@ -13,6 +13,8 @@ use crate::Result;
 use crate::load::{self, VALUE_BYTES, Work, name};
 use crate::processes::Processes;
 
+const HEAD: &str = "HTTP/1.1\r\nhost: localhost\r\n";
+
 /// Starts three nodes with one thread each, and default settings otherwise.
 pub async fn start(binary: &Path) -> Result<Processes> {
     start_with_threads(binary, 1).await
@@ -21,26 +23,43 @@ pub async fn start(binary: &Path) -> Result<Processes> {
 /// [`start`] with so many threads. 0 is the default: one for each core.
 pub async fn start_with_threads(binary: &Path, threads: usize) -> Result<Processes> {
     let mut processes = Processes::new()?;
-    let seeds: Vec<String> = processes.internal.iter().map(|rpc| format!("\"{rpc}\"")).collect();
     for at in 0..3 {
-        let (http, rpc, seeds) =
-            (processes.addresses[at], processes.internal[at], seeds.join(", "));
-        let settings = format!(
-            "cluster: bench\nnode: n{at}\ndata: n{at}\nhttp: \"{http}\"\nrpc: \"{rpc}\"\n\
-             threads: {threads}\nfounders: [n0, n1, n2]\nseeds: [{seeds}]\n\
-             buckets: {{cas: {{conflicts: linearizable}}, lww: {{conflicts: lww}}}}\n"
-        );
-        std::fs::write(processes.folder().join(format!("n{at}.yml")), settings)?;
+        write_settings(&processes, &format!("n{at}"), at, threads)?;
         processes.spawn(binary, &format!("serve --config n{at}.yml"))?;
     }
-    let probe = async |all: &[SocketAddr], at| {
-        let mut client = connect(all, at).await?;
-        client.out.extend(b"GET /v1/buckets?r=all HTTP/1.1\r\nhost: localhost\r\n\r\n");
-        client.exchange().await?;
-        client.out.extend(b"GET /v1/kv/cas?limit=1 HTTP/1.1\r\nhost: localhost\r\n\r\n");
-        client.exchange().await.map(drop)
-    };
     processes.ready(probe).await
+}
+
+/// Starts a proxy, whose addresses take the place `at`. The node there gets no more clients.
+pub async fn hide_behind_proxy(
+    binary: &Path,
+    mut processes: Processes,
+    at: usize,
+) -> Result<Processes> {
+    let free = Processes::new()?;
+    (processes.addresses[at], processes.internal[at]) = (free.addresses[0], free.internal[0]);
+    write_settings(&processes, "proxy", at, 1)?;
+    processes.spawn(binary, "proxy --config proxy.yml")?;
+    processes.ready(probe).await
+}
+
+fn write_settings(processes: &Processes, name: &str, at: usize, threads: usize) -> Result<()> {
+    let seeds: Vec<String> = processes.internal.iter().map(|rpc| format!("\"{rpc}\"")).collect();
+    let (http, rpc, seeds) = (processes.addresses[at], processes.internal[at], seeds.join(", "));
+    let settings = format!(
+        "cluster: bench\nnode: {name}\ndata: {name}\nhttp: \"{http}\"\nrpc: \"{rpc}\"\n\
+         threads: {threads}\nfounders: [n0, n1, n2]\nseeds: [{seeds}]\n\
+         buckets: {{cas: {{conflicts: linearizable}}, lww: {{conflicts: lww}}}}\n"
+    );
+    Ok(std::fs::write(processes.folder().join(format!("{name}.yml")), settings)?)
+}
+
+async fn probe(all: &[SocketAddr], at: usize) -> Result<()> {
+    let mut client = connect(all, at).await?;
+    client.out.extend(b"GET /v1/buckets?r=all HTTP/1.1\r\nhost: localhost\r\n\r\n");
+    client.exchange().await?;
+    client.out.extend(b"GET /v1/kv/cas?limit=1 HTTP/1.1\r\nhost: localhost\r\n\r\n");
+    client.exchange().await.map(drop)
 }
 
 /// Runs a command against `node`. Returns its stdout.
@@ -78,6 +97,22 @@ pub async fn connect_comparing(all: &[SocketAddr], at: usize) -> Result<Client> 
 }
 
 impl Client {
+    /// Writes a key that is new. Returns its context.
+    pub async fn create(&mut self, key: u32, ttl_s: Option<u32>) -> Result<String> {
+        let ttl = ttl_s.map(|ttl_s| format!("&ttl={ttl_s}")).unwrap_or_default();
+        write!(self.out, "PUT /v1/kv/bench/{}?w=2{ttl} {HEAD}", name(key))?;
+        write!(self.out, "content-length: {VALUE_BYTES}\r\n\r\n")?;
+        self.out.extend(load::value());
+        self.exchange().await
+    }
+
+    /// Deletes what `context` stands for.
+    pub async fn delete(&mut self, key: u32, context: &str) -> Result<String> {
+        write!(self.out, "DELETE /v1/kv/bench/{}?w=2 {HEAD}", name(key))?;
+        write!(self.out, "causal-context: {context}\r\n\r\n")?;
+        self.exchange().await
+    }
+
     /// Sends `out`, and reads the response into `body`. Returns its context.
     async fn exchange(&mut self) -> Result<String> {
         self.stream.write_all(&self.out).await?;
@@ -87,7 +122,7 @@ impl Client {
             self.line.clear();
             self.stream.read_line(&mut self.line).await?;
             match self.line.trim_end().split_once(' ') {
-                Some(("HTTP/1.1", status)) => is_ok = status.starts_with("200"),
+                Some(("HTTP/1.1", status)) => is_ok = status.starts_with('2'),
                 Some(("content-length:", number)) => length = number.parse()?,
                 Some(("causal-context:", token)) => token.clone_into(&mut context),
                 Some(("etag:", etag)) => etag.clone_into(&mut context),
@@ -111,7 +146,6 @@ impl load::Client for Client {
     }
 
     async fn request(&mut self, work: Work, keys: &[u32]) -> Result<()> {
-        const HEAD: &str = "HTTP/1.1\r\nhost: localhost\r\n";
         let (key, out) = (name(keys[0]), &mut self.out);
         let (bucket, header) =
             if self.compares { ("cas", "if-match") } else { ("bench", "causal-context") };

@@ -57,6 +57,24 @@ pub fn peak_mb(processes: &[u32]) -> u64 {
     peaks.max().unwrap_or(0) / 1_000_000
 }
 
+/// The resident memory of these processes together, in MB.
+pub fn resident_mb(processes: &[u32]) -> f64 {
+    processes.iter().map(|id| field(*id, "status", "VmRSS:") * 1024.0 / 1e6).sum()
+}
+
+/// The size of all files below `folder`, in MB.
+pub fn disk_mb(folder: &Path) -> f64 {
+    let mut total = 0.0;
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        match entry.metadata() {
+            Ok(found) if found.is_dir() => total += disk_mb(&entry.path()),
+            Ok(found) => total += found.len() as f64 / 1e6,
+            Err(_removed_meanwhile) => {}
+        }
+    }
+    total
+}
+
 /// Reads all files below `folder`. Some virtual machines evict idle pages although memory is free.
 pub fn fill_page_cache(folder: &Path) {
     for path in fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()) {
