@@ -176,12 +176,12 @@ fn a_hint_that_cannot_be_delivered_holds_up_no_other_key() {
 
 #[test]
 fn a_backlog_is_named_while_a_node_is_down_and_collected_when_it_is_back() {
-    run(|[_, _, n3, _]| async move {
+    run(|[_, n2, _, _]| async move {
         let write = async |key: u32| put(1, &format!("%7Bq%7D{key}?ttl=1"), 16).await.0;
         let (_, place) = get(1, "/v1/cluster/where/b/%7Bq%7D").await;
         let place: serde_json::Value = serde_json::from_str(&place).unwrap();
-        assert_ne!(place["home"][0]["name"], "n3", "choose a tag that another node collects");
-        machine::kill_process(n3);
+        assert_ne!(place["home"][0]["name"], "n2", "choose a tag that another node collects");
+        machine::kill_process(n2);
         for key in 0..1_100 {
             assert_eq!(write(key).await, 200);
         }
@@ -191,9 +191,9 @@ fn a_backlog_is_named_while_a_node_is_down_and_collected_when_it_is_back() {
             time::sleep(SECOND).await;
         }
         assert!(findings().await.contains("has a growing backlog of 11"));
-        machine::start(n3, || serve(3));
+        machine::start(n2, || serve(2));
         time::sleep(60 * SECOND).await;
-        assert_eq!(metric(3, "tombstones_collected_total").await, 1_140);
+        assert_eq!(metric(2, "tombstones_collected_total").await, 1_140);
         assert_eq!(findings().await, "[]");
     });
 }
