@@ -59,6 +59,7 @@ rows! {
     ];
     create_dir_all_over_things => ["ok", "ok", "AlreadyExists", "NotADirectory", "ok"];
     space_of_a_folder => ["ok", "true", "NotFound"];
+    id_follows_the_file => ["NotFound", "true", "false", "false"];
     lock_twice => ["ok", "WouldBlock", "WouldBlock", "ok"];
     lock_belongs_to_the_file_not_its_name => ["ok", "ok", "WouldBlock", "0"];
     lock_refuses => ["IsADirectory", "NotFound", "NotADirectory"];
@@ -406,6 +407,18 @@ mod rows {
         let is_possible = space.as_ref().is_ok_and(|space| (1..=space.size).contains(&space.free));
         let missing = fs::space(&dir.join("none")).await;
         vec![outcome(&space), is_possible.to_string(), outcome(&missing)]
+    }
+
+    pub(super) async fn id_follows_the_file(dir: PathBuf) -> Vec<String> {
+        let _open = new(&dir, "f").await;
+        let original = fs::file_id(&dir.join("f")).await.unwrap();
+        rename(&dir.join("f"), &dir.join("moved")).await.unwrap();
+        let mut found = vec![outcome(&fs::file_id(&dir.join("f")).await)];
+        new(&dir, "f").await;
+        for path in [dir.join("moved"), dir.join("f"), dir] {
+            found.push((fs::file_id(&path).await.unwrap() == original).to_string());
+        }
+        found
     }
 
     pub(super) async fn lock_twice(dir: PathBuf) -> Vec<String> {

@@ -269,6 +269,24 @@ pub async fn space(path: &Path) -> io::Result<Space> {
     .await
 }
 
+/// Tells apart files that exist at the same time. A rename keeps it, and a copy gets another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FileId {
+    device: u64,
+    inode: u64,
+}
+
+/// Returns the id of the file or folder at `path`. Some file systems keep it only while the file
+/// is open.
+///
+/// # Errors
+/// `NotFound`, `NotADirectory`, or the disk's error.
+pub async fn file_id(path: &Path) -> io::Result<FileId> {
+    let found = on_path(path, std::fs::metadata).await?;
+    Ok(FileId { device: found.dev(), inode: found.ino() })
+}
+
 /// Renames the file at `from` to `to` in one step, replacing a file that was there. Durable after
 /// [`sync_dir`]. Starling never renames an open file.
 ///
