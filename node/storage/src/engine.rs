@@ -2,6 +2,7 @@
 
 use std::ops::Bound;
 use std::path::Path;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex as StdMutex, PoisonError};
 use std::{fmt, io};
 
@@ -54,6 +55,7 @@ pub struct Engine {
     pub(super) shared: Arc<Shared>,
     pub(super) folder: Arc<Path>,
     pub(super) quarantine: Arc<Quarantine>,
+    pub(super) manifest_number: Arc<AtomicU64>,
     pub(super) watermarks: Arc<StdMutex<Watermarks>>,
     pub(super) incomplete: Arc<StdMutex<std::collections::BTreeSet<u32>>>,
     pub(super) registers: Arc<StdMutex<Registers>>,
@@ -115,7 +117,7 @@ impl Engine {
         let Opened { shared, log, store, cache, lost } = opened;
 
         let recovery = Recovery::load(dir, shared.hints.now_ms()).await?;
-        let engine = Self::start(shared, cache, store.quarantine.clone(), recovery, identity_file);
+        let engine = Self::start(shared, cache, &store, recovery, identity_file);
         engine.spawn_tasks(LogWriter::new(log), store, lock);
         if let Some((before, damage)) = &lost {
             salvage(&engine.shared, before, damage).await;
@@ -135,16 +137,17 @@ impl Engine {
         Ok(engine)
     }
 
-    fn start(
+    fn start<D>(
         shared: Arc<Shared>,
         cache: Arc<BlockCache>,
-        quarantine: Arc<Quarantine>,
+        store: &Store<D>,
         recovery: Recovery,
         identity_file: IdentityFile,
     ) -> Self {
         Self {
             folder: identity_file.folder().into(),
-            quarantine,
+            quarantine: store.quarantine.clone(),
+            manifest_number: store.manifest_number.clone(),
             watermarks: Arc::default(),
             incomplete: Arc::default(),
             registers: Arc::default(),

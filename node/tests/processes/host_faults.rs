@@ -41,25 +41,37 @@ fn a_node_serves_while_nothing_reads_its_log() {
 }
 
 #[test]
-fn a_node_takes_no_writes_while_its_files_are_gone() {
+fn a_node_takes_no_writes_while_its_files_are_gone_or_replaced() {
     task::block_on(1, async {
         let processes = Processes::start_each(&[ALONE]).await;
         let (node, folder) = (processes.http[0], processes.folder.path());
-        let files = folder.join("data0").read_dir().unwrap().map(|entry| entry.unwrap().path());
-        let is_log = |path: &std::path::PathBuf| {
-            path.file_name().unwrap().to_string_lossy().starts_with("log-")
+        let (data, elsewhere) = (folder.join("data0"), folder.join("elsewhere"));
+        let newest = |prefix: &str| {
+            let names = data.read_dir().unwrap().map(|entry| entry.unwrap().file_name());
+            data.join(
+                names.filter(|name| name.to_string_lossy().starts_with(prefix)).max().unwrap(),
+            )
         };
-        for path in [folder.join("data0"), files.filter(is_log).max().unwrap()] {
-            std::fs::rename(&path, folder.join("elsewhere")).unwrap();
+        let is_refused = async |words: &str| {
             until("the overview names the loss", async || {
                 let overview = send(node, "GET /v1/cluster/overview", "", "").await.1.to_string();
-                if overview.contains("was removed or moved") { Ok(()) } else { Err(overview) }
+                if overview.contains(words) { Ok(()) } else { Err(overview) }
             })
             .await;
             let (status, problem, _) = send(node, "PUT /v1/kv/b/k", "", "1").await;
-            assert!(status == 503 && problem.to_string().contains("was removed"), "{problem}");
+            assert!(status == 503 && problem.to_string().contains(words), "{problem}");
             assert_eq!(send(node, "GET /health/ready", "", "").await.0, 503);
-            std::fs::rename(folder.join("elsewhere"), &path).unwrap();
+        };
+        for path in [newest("log-"), newest("manifest-"), data.clone()] {
+            std::fs::rename(&path, &elsewhere).unwrap();
+            is_refused("was removed or moved").await;
+            assert!(
+                Command::new("cp").arg("-a").args([&elsewhere, &path]).status().unwrap().success()
+            );
+            is_refused("was replaced").await;
+            std::fs::rename(&path, folder.join(path.file_name().unwrap()).with_extension("copy"))
+                .unwrap();
+            std::fs::rename(&elsewhere, &path).unwrap();
             processes.until_printed(0, "status", "All is well").await;
             assert_eq!(send(node, "PUT /v1/kv/b/k", "", "1").await.0, 200);
         }

@@ -119,7 +119,7 @@ pub(crate) struct Pending {
     stalled: Option<Arc<str>>,
     /// How the disk hangs; `None`: it does not.
     pub(crate) hung: Option<Arc<str>>,
-    /// Which file of the log is gone, in words.
+    /// Which file is gone or was replaced, in words.
     pub(crate) missing_file: Option<Arc<str>>,
     /// True while the log writer waits for the disk.
     pub(super) is_syncing: bool,
@@ -509,11 +509,8 @@ impl Pending {
     }
 
     /// The numbers of the oldest and the newest segment.
-    pub(crate) fn outer_segments(&self) -> Vec<u64> {
-        let outer = self.segments.front().into_iter().chain(self.segments.back());
-        let mut numbers: Vec<u64> = outer.map(|segment| segment.number).collect();
-        numbers.dedup();
-        numbers
+    pub(crate) fn outer_segments(&self) -> Option<(u64, u64)> {
+        Some((self.segments.front()?.number, self.segments.back()?.number))
     }
 
     pub(super) fn released(&mut self, number: u64) {

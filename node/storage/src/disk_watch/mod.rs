@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `hang` | a sync or a flush does not end | no write waits for room in memory |
 //! | `headroom` | little space is left | new values are refused |
-//! | `presence` | the files were removed | all writes are refused |
+//! | `presence` | the files were removed or replaced | all writes are refused |
 //!
 //! Each ends by itself when its cause does.
 
@@ -31,7 +31,7 @@ impl Engine {
     pub fn watch_disk(&self) {
         // A task each: the calls of one may hang with the disk.
         task::spawn(hang::watch(self.shared.clone()));
-        task::spawn(presence::watch(self.shared.clone(), self.folder.clone()));
+        task::spawn(presence::Watch::new(self).run());
         if self.shared.options.reserve_bytes > 0 {
             task::spawn(headroom::watch(self.shared.clone(), self.folder.clone()));
         }

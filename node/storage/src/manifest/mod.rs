@@ -86,6 +86,8 @@ pub(super) mod read;
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::BytesMut;
 use rand::RngCore;
@@ -123,6 +125,7 @@ pub(super) struct Manifest<D> {
     nonces: Rng,
     state: State,
     next_number: u64,
+    file_number: Arc<AtomicU64>,
     /// `None` before the first commit and after a failure: the next commit creates a file.
     open: Option<Open>,
     /// Files that no longer count once the next file was created.
@@ -161,9 +164,16 @@ impl<D: Device> Manifest<D> {
             nonces: rng::fork("manifest-nonce"),
             state: found.state.unwrap_or_default(),
             next_number: found.next_number,
+            file_number: Arc::default(),
             open: None,
             void: found.void,
         }
+    }
+
+    /// The number of the newest file that this process has created, or 0. It changes before the
+    /// older file is removed.
+    pub(super) fn file_number(&self) -> Arc<AtomicU64> {
+        self.file_number.clone()
     }
 
     /// The sum of all edits.
@@ -259,6 +269,7 @@ impl<D: Device> Manifest<D> {
             Ok(file) => {
                 let initial_bytes = bytes;
                 let open = Open { path, file, nonce, last: 1, bytes, initial_bytes, marked: false };
+                self.file_number.store(number, Ordering::Release);
                 event::ManifestCreated { manifest: number }.note();
                 if state.unverified_ranges.ranges().is_empty() {
                     self.open = Some(open);

@@ -7,6 +7,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use tokio::sync::{Mutex, MutexGuard};
@@ -47,6 +48,8 @@ pub(crate) struct Edit<'a> {
 pub(crate) struct Store<D> {
     pub(crate) shared: Arc<Shared>,
     pub(crate) quarantine: Arc<Quarantine>,
+    /// See [`Manifest::file_number`].
+    pub(crate) manifest_number: Arc<AtomicU64>,
     place: Place,
     manifest: Mutex<Manifest<D>>,
 }
@@ -113,7 +116,13 @@ impl<D: Device> Store<D> {
         place: Place,
         manifest: Manifest<D>,
     ) -> Self {
-        Self { shared, quarantine: Arc::new(quarantine), place, manifest: Mutex::new(manifest) }
+        Self {
+            shared,
+            quarantine: Arc::new(quarantine),
+            manifest_number: manifest.file_number(),
+            place,
+            manifest: Mutex::new(manifest),
+        }
     }
 
     /// The data folder.
