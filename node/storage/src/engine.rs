@@ -161,11 +161,12 @@ impl Engine {
         }
     }
 
-    /// Spawns the log writer, the flush task and compaction. The last one to end frees the folder.
+    /// Spawns the log writer and the tasks for tables. The last one to end frees the folder.
     fn spawn_tasks<D: Device>(&self, log_writer: LogWriter<D>, store: Store<D>, lock: FileLock) {
         let store = Arc::new(store);
         let flushes = task::spawn(run_flushes(store.clone()));
         let compactions = task::spawn(run_compactions(store.clone()));
+        let removals = task::spawn(store.clone().run_removals());
         let shared = self.shared.clone();
         let identity_file = self.identity_file.clone();
         shared.commits.set_inline_writer(Box::new(log_writer.clone()));
@@ -173,9 +174,10 @@ impl Engine {
         drop(task::spawn(async move {
             log_writer.run(&shared.commits).await;
             shared.commits.writer_ended();
-            // Both end soon after the engine was closed. An error says that the process ends.
+            // They end soon after the engine was closed. An error says that the process ends.
             let _ended = flushes.await;
             let _ended = compactions.await;
+            let _ended = removals.await;
             store.close().await;
             // The lock goes after the last write to the folder, and before `close` returns.
             drop(identity_file.lock().await.take());

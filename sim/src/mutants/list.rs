@@ -551,5 +551,6 @@ const REGISTERS: &[Bug] = &[
 pub(super) const LOAD: &[Bug] = &[
     ("overflowed-partitions-take-turns", "dead keys beyond the list are found at a fixed rate"),
     ("values-fill-the-whole-disk", "new values take the room that deletes and compaction need"),
+    ("obsolete-tables-wait-for-flushes", "merged tables are removed only when no flush is due"),
     ("slow-node-keeps-its-place", "reads and forwarded writes go to a slow node as to any other"),
 ];

@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
-use starling::domain::knob;
+use starling::domain::{event, knob};
 use starling_harness::plan::text::{self, field, object};
 use starling_harness::plan::{self as common, Cause, Guards, Header, Place, Stage};
 
@@ -26,7 +26,7 @@ pub(crate) struct LoadPlan {
     expect: Option<Expect>,
     pub(crate) mutant: Option<String>,
     pub(crate) storage_nodes: u32,
-    /// The knobs that are small.
+    /// The knobs that are small, and the rare paths that are taken.
     #[serde(default)]
     pub(crate) rare: Vec<String>,
     pub(crate) load: Load,
@@ -116,6 +116,12 @@ impl LoadPlan {
         plan.experiment =
             Experiment::Backlog { setback: die.pick(&[Setback::None, outage, flood]) };
         plan.load.pause_ms = die.within(60, 120);
+        // Code takes no simulated time. These let flushes and compactions overtake each other.
+        for delay in [event::RareSlowFlush::NAME, event::RareLateInstall::NAME] {
+            if die.chance(50) {
+                plan.rare.push(delay.to_owned());
+            }
+        }
         plan
     }
 

@@ -10,6 +10,7 @@ use super::*;
 use crate::commits::group_commit::Next;
 use crate::log::append::{Device, Disk};
 use crate::shared::Shared;
+use crate::table::{TableId, table_path};
 use crate::{SyncPolicy, Urgency, Write, WriteError};
 
 /// A disk that fails when the test says so. Clones share it.
@@ -515,5 +516,31 @@ fn folder_that_cannot_be_written_is_not_opened() {
         assert!(matches!(opened, Err(OpenError::Disk { .. })), "{opened:?}");
         let engine = open_on(&disk, dir.path(), plain()).await;
         assert_eq!(engine.identity().generation, 2);
+    });
+}
+
+#[test]
+fn obsolete_tables_are_removed_while_a_flush_waits_for_the_disk() {
+    run(async {
+        let (disk, dir) = (Flaky::new(), temp_dir());
+        let engine = open_on(&disk, dir.path(), plain()).await;
+        put(&engine, 1, "one").await;
+        drop(engine.snapshot().await.unwrap());
+        until(|| engine.stats().tables == 1).await;
+        let reader = engine.snapshot().await.unwrap();
+        let table = table_path(dir.path(), TableId(reader.table_numbers()[0]));
+        assert!(engine.begin_compaction().await);
+        until(|| !engine.is_compaction_due()).await;
+
+        put(&engine, 2, "two").await;
+        disk.allow(0);
+        drop(engine.snapshot().await.unwrap());
+        until(|| disk.script.lock().unwrap().hangs).await;
+        assert!(fs::try_exists(&table).await.unwrap(), "it still has a reader");
+        drop(reader);
+        while fs::try_exists(&table).await.unwrap() {
+            time::sleep(Duration::from_millis(1)).await;
+        }
+        assert_eq!(engine.stats().sealed, 1);
     });
 }

@@ -1,5 +1,5 @@
-//! The flush task: makes tables of sealed memtables, shortens the log, writes down which ranges are
-//! unverified, and removes obsolete files.
+//! The flush task: makes tables of sealed memtables, shortens the log, and writes down which ranges
+//! are unverified.
 //!
 //! ```text
 //! memtable sealed ──► table written, synced ──► log proves its batches ──┐
@@ -56,8 +56,6 @@ const LOG_BUSY_PAUSE: Duration = Duration::from_millis(20);
 enum Job {
     /// Write these to the manifest.
     WriteRanges(Vec<RangeChange>),
-    /// Remove obsolete files.
-    RemoveFiles,
     /// Make a table of this memtable, the oldest.
     Flush(Arc<Sealed>),
     End,
@@ -85,9 +83,6 @@ async fn next_job(shared: &Shared) -> Job {
         if is_closing {
             return Job::End;
         }
-        if !shared.tree.obsolete.is_empty() {
-            return Job::RemoveFiles;
-        }
         if shared.commits.holds_reserve()
             && let Some(oldest) = shared.tree.next_to_flush()
         {
@@ -102,10 +97,6 @@ pub(crate) async fn run<D: Device>(store: &Store<D>) {
     loop {
         let done = match next_job(&store.shared).await {
             Job::End => break,
-            Job::RemoveFiles => {
-                store.remove_obsolete().await;
-                continue;
-            }
             Job::WriteRanges(changes) => write_ranges(store, changes).await,
             Job::Flush(sealed) => {
                 let done = match flush(store, &sealed).await {
@@ -120,7 +111,6 @@ pub(crate) async fn run<D: Device>(store: &Store<D>) {
             break;
         }
     }
-    store.remove_obsolete().await;
 }
 
 async fn write_ranges<D: Device>(

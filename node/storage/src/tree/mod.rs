@@ -189,6 +189,7 @@ impl Tree {
     /// Refuses reads from here on.
     pub(super) fn close(&self) {
         self.lock().closed = true;
+        self.obsolete.removal_task.notify_one();
         self.obsolete.wake_flush_task();
         self.compaction.notify_one();
     }

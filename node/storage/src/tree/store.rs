@@ -252,13 +252,30 @@ impl<D: Device> Store<D> {
     /// Ends the manifest in order, so that damage of its last edit is not taken for a torn write.
     /// Nothing is committed after it.
     pub(crate) async fn close(&self) {
+        self.remove_obsolete().await;
         if let Err(error) = self.manifest.lock().await.close().await {
             tracing::debug!(%error, "closed without the manifest's last mark");
         }
     }
 
+    /// Removes files as they become obsolete, until the engine closes.
+    ///
+    /// This waits for no other work: a flush, the log and the manifest may all wait for the space.
+    pub(crate) async fn run_removals(self: Arc<Self>) {
+        while !self.shared.commits.is_closing() {
+            while self.shared.tree.next_to_flush().is_some()
+                && mutant("obsolete-tables-wait-for-flushes")
+                && !self.shared.commits.is_closing()
+            {
+                self.shared.commits.pause(RETRY_MIN).await;
+            }
+            self.remove_obsolete().await;
+            self.place.obsolete.removal_task.notified().await;
+        }
+    }
+
     /// Removes the obsolete files. A file that stays is removed by the next start.
-    pub(super) async fn remove_obsolete(&self) {
+    async fn remove_obsolete(&self) {
         for path in self.place.obsolete.take() {
             remove(&path).await;
         }

@@ -39,11 +39,13 @@ pub(crate) struct Sealed {
     pub(crate) batches: (u64, u64),
 }
 
-/// The paths of files that no reader needs any more. The flush task removes them.
+/// The paths of files that no reader needs any more.
 #[derive(Debug, Default)]
 pub(crate) struct ObsoleteFiles {
     paths: Mutex<Vec<PathBuf>>,
-    /// Wakes the flush task, for this and for its other jobs.
+    /// Wakes the task that removes them.
+    pub(super) removal_task: Notify,
+    /// Wakes the flush task.
     flush_task: Notify,
 }
 
@@ -54,11 +56,7 @@ impl ObsoleteFiles {
 
     fn push(&self, path: PathBuf) {
         self.paths().push(path);
-        self.wake_flush_task();
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.paths().is_empty()
+        self.removal_task.notify_one();
     }
 
     /// Takes all paths.
