@@ -62,18 +62,20 @@ enum Attempt {
     Answered(Result<WriteReply, Refusal>),
     /// The node that took it was lost before it answered.
     Lost,
-    /// No node has taken it. If the disks of all have refused it, this has the words of one.
-    NotTaken(Option<String>),
+    /// No node has taken it. This has the words of each one whose disk has refused it.
+    NotTaken(Vec<String>),
 }
 
 impl Coordinator {
     /// Sends the write to the first other home replica that takes it, or to a fallback.
+    /// `refused_here` says why this node did not take it as a home replica.
     pub(super) async fn forward(
         self: &Arc<Self>,
         head: RequestHead,
         key: &Key,
         intent: Intent,
         wanted: Wanted,
+        refused_here: Option<Refusal>,
         times: &mut Timeline,
     ) -> Result<WriteReply, Refusal> {
         self.metrics.forwarded.increment();
@@ -114,12 +116,12 @@ impl Coordinator {
                 true => view.fallbacks(view.partition_of(key), view.read_in()),
                 false => Vec::new(),
             };
-            let disk_refusal = match self.attempt(head, &homes, &to_home, times).await {
+            let mut disk_refusals = match self.attempt(head, &homes, &to_home, times).await {
                 Attempt::Answered(outcome) => return outcome,
                 Attempt::Lost => {
                     return self.finish_lost_write(head, &to_home, wanted, times).await;
                 }
-                Attempt::NotTaken(disk_refusal) => disk_refusal,
+                Attempt::NotTaken(disk_refusals) => disk_refusals,
             };
             let all_down = homes.iter().all(|&node| view.is_down(node));
             let is_slow = all_down || time::now() >= began + self.timeouts.slow_ack;
@@ -152,6 +154,11 @@ impl Coordinator {
             let pause = self.timeouts.retry_pause;
             if time::now() + pause >= give_up_at || (all_down && wanted.sloppy) {
                 let unmet = self.unmet(head.deadline, self.acks_needed(wanted.level), 0, 0);
+                if let Some(Refusal::Storage { reason }) = refused_here {
+                    disk_refusals.push(reason);
+                }
+                let have_all_refused = disk_refusals.len() >= homes.len();
+                let disk_refusal = disk_refusals.pop().filter(|_| have_all_refused);
                 return Err(disk_refusal.map_or(unmet, |reason| Refusal::Storage { reason }));
             }
             time::sleep(pause).await;
@@ -226,9 +233,7 @@ impl Coordinator {
                 }
             }
         }
-        let others = nodes.iter().filter(|node| Some(**node) != view.me()).count();
-        let have_all_refused = disk_refusals.len() == others;
-        Attempt::NotTaken(disk_refusals.pop().filter(|_| have_all_refused))
+        Attempt::NotTaken(disk_refusals)
     }
 
     /// Puts another of `nodes` first if the usual coordinator is slow.

@@ -128,7 +128,7 @@ impl Coordinator {
         times: &mut Timeline,
     ) -> Result<WriteReply, Refusal> {
         if self.own_replica(key.token()).is_none() {
-            return Box::pin(self.forward(head, key, intent, wanted, times)).await;
+            return Box::pin(self.forward(head, key, intent, wanted, None, times)).await;
         }
         match self.write_home(head, key, &intent, wanted, None, times).await {
             Err(
@@ -139,12 +139,7 @@ impl Coordinator {
                 // Nothing was minted here, so another home replica may coordinate.
                 let request_id = head.request_id;
                 tracing::debug!(request_id, %key, %refusal, "not written here: forwarding");
-                let is_alone = self.cluster.view().owners().len() == 1;
-                if is_alone && matches!(refusal, Refusal::Storage { .. }) {
-                    self.metrics.quorum_unmet.increment();
-                    return Err(refusal);
-                }
-                Box::pin(self.forward(head, key, intent, wanted, times)).await
+                Box::pin(self.forward(head, key, intent, wanted, Some(refusal), times)).await
             }
             outcome => outcome,
         }
