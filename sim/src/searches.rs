@@ -1,5 +1,7 @@
 //! The searches that run beside the main one, whose seeds are large clusters.
 
+use std::num::NonZeroU64;
+
 use starling_harness::subject::Search;
 
 use crate::plan::any::AnyPlan;
@@ -20,12 +22,21 @@ pub(crate) const ALL: &[Search<AnyPlan>] = &[
         per_main_seed: 6,
         draw: |seed| AnyPlan::Cluster(Scenario::draw_small(seed)),
     },
-    load("backlog", |seed| AnyPlan::Load(LoadPlan::draw_backlog(seed))),
-    load("sickness", |seed| AnyPlan::Load(LoadPlan::draw_sickness(seed))),
+    load(BACKLOG, |seed| AnyPlan::Load(LoadPlan::draw_backlog(seed))),
+    load(SICKNESS, |seed| AnyPlan::Load(LoadPlan::draw_sickness(seed))),
 ];
 
+const BACKLOG: &str = "backlog";
+const SICKNESS: &str = "sickness";
+
+/// A run under load costs as much as several seeds of the main search.
+pub(crate) fn main_seeds_per_turn(search: &str) -> NonZeroU64 {
+    const UNDER_LOAD: NonZeroU64 = NonZeroU64::new(8).unwrap();
+    if matches!(search, BACKLOG | SICKNESS) { UNDER_LOAD } else { NonZeroU64::MIN }
+}
+
 const fn load(name: &'static str, draw: fn(u64) -> AnyPlan) -> Search<AnyPlan> {
-    Search { name, headline: "", in_sweep: 0, in_explore: 0, per_main_seed: 0, draw }
+    Search { name, headline: "", in_sweep: 0, in_explore: 0, per_main_seed: 1, draw }
 }
 
 const fn protocol(

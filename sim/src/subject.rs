@@ -89,6 +89,10 @@ impl Subject for Store {
         if self.is_mixed() { &[] } else { searches::ALL }
     }
 
+    fn main_seeds_per_turn(&self, search: &str) -> std::num::NonZeroU64 {
+        searches::main_seeds_per_turn(search)
+    }
+
     fn read(&self, text: &str) -> Result<AnyPlan, PlanError> {
         AnyPlan::from_json(text)
     }

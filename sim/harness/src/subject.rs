@@ -44,6 +44,12 @@ pub trait Subject: Sync {
         &[]
     }
 
+    /// Beside the main search, `mutants` tries a search with long runs only every so many seeds.
+    #[doc(hidden)]
+    fn main_seeds_per_turn(&self, _search: &str) -> std::num::NonZeroU64 {
+        std::num::NonZeroU64::MIN
+    }
+
     /// Reads a plan file and checks that it can run.
     ///
     /// # Errors
@@ -156,8 +162,7 @@ pub struct Search<P> {
     pub in_sweep: u64,
     /// `explore` runs so many, if the subject has no trial.
     pub in_explore: u64,
-    /// The number of its seeds that `mutants` tries for each one of the main search. 0 is for a
-    /// search with long runs, which gets one seed for every eight.
+    /// The number of its seeds that `mutants` tries for each one of the main search.
     pub per_main_seed: u64,
     /// The plan of a seed.
     pub draw: fn(u64) -> P,

@@ -13,9 +13,6 @@ use crate::report::Verdict;
 use crate::subject::Subject;
 use crate::sweep::Options;
 
-/// A search with long runs gets one seed for so many of the main search.
-const LONG_RUN_EVERY: u64 = 8;
-
 impl<S: Subject> Cli<'_, S> {
     /// Looks for the mutants that `arguments` name, and prints the table.
     pub(super) fn mutants(&self, arguments: &MutantArguments) -> Result<u8, CommandError> {
@@ -84,11 +81,12 @@ impl<S: Subject> Cli<'_, S> {
         }
         for turn in 0..arguments.seeds.min(u64::MAX - base) {
             for search in &selection.others {
-                let count = if selection.has_main { search.per_main_seed } else { 1 };
-                let seeds = match count {
-                    0 => turn.div_ceil(LONG_RUN_EVERY)..(turn + 1).div_ceil(LONG_RUN_EVERY),
-                    _ => turn * count..(turn + 1) * count,
+                let (count, every) = if selection.has_main {
+                    (search.per_main_seed, self.subject.main_seeds_per_turn(search.name).get())
+                } else {
+                    (1, 1)
                 };
+                let seeds = turn.div_ceil(every) * count..(turn + 1).div_ceil(every) * count;
                 for seed in seeds.map(|at| base.wrapping_add(at)) {
                     sources.push(Source::Other {
                         name: search.run_name(seed),
