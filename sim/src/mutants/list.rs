@@ -264,6 +264,7 @@ const TOMBSTONES: &[Bug] = &[
         "hinted-tombstone-is-collected",
         "a tombstone is collected though a hint for its partition is left",
     ),
+    ("hinted-key-is-confirmed", "a replica confirms a tombstone while it has a hint for that key"),
     (
         "collection-removes-newer-writes",
         "the collection removes a value that was written meanwhile",

@@ -15,6 +15,8 @@ pub(crate) struct Protocol {
     pub(crate) probes: Vec<Probe>,
     /// True if the plan removes a node or changes N. Then nodes refuse peers with an older ring.
     pub(crate) has_fences: bool,
+    /// The least time between the two surveys of a tombstone, by the clock of a node.
+    pub(crate) quiet_ns: u64,
 }
 
 impl Protocol {
@@ -65,6 +67,8 @@ pub(crate) enum Noted {
     Pong(NodeNo),
     /// It put a hint into a batch.
     HintLogged { hint: u64, batch: u64 },
+    /// That hint is for a key with this token.
+    HintGrown { hint: u64, token: u64 },
     /// It put the removal of a hint into a batch.
     HintUnlogged { hint: u64, batch: u64 },
     /// It found a hint in its log at its start.

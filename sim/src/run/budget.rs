@@ -179,7 +179,12 @@ pub(super) fn observer(plan: &Plan) -> ClientPlan {
 /// The longest time until all deleted keys are collected, once every member is up and no hint is
 /// left. A tombstone must be found, wait for the round before, and then for its own quiet time.
 pub(super) fn collect_ms(plan: &Plan) -> u64 {
-    (request_max_ms(plan) + QUIET_MS) * 5 / 2 + 10_000
+    quiet_ms(plan) * 5 / 2 + 10_000
+}
+
+/// The time within which all requests and messages that are under way have ended.
+pub(super) fn quiet_ms(plan: &Plan) -> u64 {
+    request_max_ms(plan) + QUIET_MS
 }
 
 /// When a client gives up. It sends its patience as the deadline. The rest is the time in which the

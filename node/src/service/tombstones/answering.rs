@@ -113,17 +113,10 @@ impl Answering {
             both.filter(|(_, hinted)| *hinted).map(|(partition, _)| *partition).collect();
         // In a closed ring, an owner that is told any key of a partition is told all of the round.
         // So a hint that cannot be delivered need not hold up the other keys.
-        let mut has_hint = vec![false; entries.len()];
-        if !hinted.is_empty()
-            && ring.record().is_closed()
-            && !mutant("hinted-tombstone-is-collected")
-        {
-            let mut tokens = Vec::new();
+        if ring.record().is_closed() {
             for (key, _) in entries {
                 hinted.remove(&view.partition_of(key).0);
-                tokens.push(TokenRange { first: key.token(), last: key.token() });
             }
-            has_hint = engine.hinted_ranges(&tokens);
         }
         // A write that waits for room in memory may carry an old object. It can wait longer than
         // any request lasts, so it must end before this node answers.
@@ -137,9 +130,9 @@ impl Answering {
             let is_held = self.replica.partitions().held(key.token()).is_some();
             let now_ms = time::wall_clock_ms();
             if is_held
-                && !has_hint[place]
                 && object.digest() == *digest
                 && object.collectable_at_ms().is_some_and(|at| at <= now_ms)
+                && (!self.has_hint(key) || mutant("hinted-key-is-confirmed"))
             {
                 held.push(place as u32);
                 if event::ARE_READ {
@@ -158,6 +151,11 @@ impl Answering {
         let hinted = hinted.into_iter().collect();
         let ended_ms = self.ran_ms();
         Some(Answer::Survey(Survey { process, generation, began_ms, ended_ms, hinted, held }))
+    }
+
+    fn has_hint(&self, key: &Key) -> bool {
+        let token = TokenRange { first: key.token(), last: key.token() };
+        self.replica.engine().hinted_ranges(&[token]).contains(&true)
     }
 
     /// Lets the watermarks cover the entries that this node holds exactly, and returns those.

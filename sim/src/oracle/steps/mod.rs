@@ -12,7 +12,7 @@
 //! | `objects` | mints no dot twice, and gives different objects different digests |
 //! | `fallbacks` | stores a hint if a replica is slow |
 //! | `hint_log` | has exactly its hints in its log |
-//! | `tombstones` | collects only what all home replicas hold |
+//! | `tombstones` | collects only what all home replicas hold without hints, and not at once |
 //! | `hints` | drops a hint only if all of it is where it should be |
 //! | `copies` | counts a copy only after it was compared, and no older folder |
 //! | `recovery` | hands the data of an old folder off before it removes it |
@@ -84,7 +84,7 @@ const SELF_CHECKS: [(&str, Check, &str); crate::events::SECOND_LOOKS.len()] = [
     (
         node::HintedCollected::NAME,
         Check::safety(4, "hints-block-collection"),
-        "collected a deleted key, though a member kept a hint for its partition",
+        "collected a deleted key, though a survey named its partition as having hints",
     ),
     (
         node::LiveValueCollected::NAME,

@@ -1,19 +1,30 @@
 //! Checks that a tombstone is collected only after each home replica has confirmed it.
 //!
-//! A replica without the tombstone may hold the deleted value, and would bring it back.
+//! A replica without the tombstone may hold the deleted value, and would bring it back. So may a
+//! hint, or a request that was under way when the replicas first confirmed the tombstone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::placement::Placement;
-use super::{name, report};
+use super::{name, report, require};
+use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::protocol::Noted;
 use crate::oracle::{Check, Ledger};
 
 /// A tombstone is collected only after each home replica has confirmed it.
 const CONFIRMED: Check = Check::safety(4, "confirm-before-collect");
+/// A tombstone is collected no sooner than the longest request and 10 s after its first survey.
+const QUIET: Check = Check::safety(4, "quiet-before-collect");
+/// A replica confirms no tombstone while it keeps a hint for that key.
+const UNHINTED: Check = Check::safety(4, "hints-block-confirmation");
+
+/// The speed of the fastest clock that a plan can have.
+const CLOCK_PERCENT_MAX: u64 = 110;
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
+    check_hints(evidence, found);
+    let quiet_ns = evidence.protocol.quiet_ns * 100 / CLOCK_PERCENT_MAX;
     let mut confirmed = BTreeSet::new();
     let mut first_ns = BTreeMap::new();
     for note in &evidence.protocol.notes {
@@ -33,6 +44,31 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
                     format!("collected key {key}, and {home} never confirmed its tombstone");
                 report(found, CONFIRMED, note, &words);
             }
+            let words = "collected a tombstone while older requests could still be under way";
+            require(found, QUIET, note.at_ns - from_ns >= quiet_ns, note, words);
+        }
+    }
+}
+
+fn check_hints(evidence: &Observed, found: &mut Ledger) {
+    let mut token_of_hint: BTreeMap<u64, u64> = BTreeMap::new();
+    let mut hints_of_node: BTreeMap<NodeNo, BTreeSet<u64>> = BTreeMap::new();
+    for note in &evidence.protocol.notes {
+        let hints = hints_of_node.entry(note.node).or_default();
+        if note.what == Noted::Started {
+            hints.clear();
+        } else if let Noted::HintGrown { hint, token } = note.what {
+            token_of_hint.insert(hint, token);
+            hints.insert(hint);
+        } else if let Noted::HintRecovered { hint, .. } = note.what {
+            hints.insert(hint);
+        } else if let Noted::HintUnlogged { hint, .. } = note.what {
+            hints.remove(&hint);
+        } else if let Noted::TombstoneConfirmed { key, .. } = note.what {
+            let token = evidence.protocol.token(key);
+            let has_hint = hints.iter().any(|hint| token_of_hint.get(hint) == Some(&token));
+            let words = "confirmed a tombstone, though it keeps a hint for that key";
+            require(found, UNHINTED, !has_hint, note, words);
         }
     }
 }

@@ -275,6 +275,36 @@ fn all_replicas_confirm_a_tombstone() {
     assert_eq!(judge(moving(collected(2), 3, 15_000, 25_000)), "replica-moves");
 }
 
+#[test]
+fn a_tombstone_outlasts_the_quiet_time() {
+    let collected_after = |ms: u64| {
+        let confirmed = Noted::TombstoneConfirmed { key: KEY, digest: 7 };
+        let collected = Noted::TombstoneCollected { key: KEY, digest: 7 };
+        let mut observed = noting(cluster(), &[confirmed, collected]);
+        observed.protocol.notes[1].at_ns = (20_001 + ms) * MS;
+        observed.protocol.quiet_ns = 11_000 * MS;
+        verdict("quiet-before-collect", &observed)
+    };
+    assert_eq!(collected_after(10_000), PASSES);
+    assert_eq!(collected_after(9_999), FAILS);
+}
+
+#[test]
+fn a_hint_blocks_the_confirmation_of_its_own_key() {
+    let confirmed_after = |notes: &[Noted]| {
+        let notes = [notes, &[Noted::TombstoneConfirmed { key: KEY, digest: 7 }]].concat();
+        verdict("hints-block-confirmation", &noting(cluster(), &notes))
+    };
+    let (hint, batch) = (5, 1);
+    let stored = Noted::HintGrown { hint, token: 0 };
+    assert_eq!(confirmed_after(&[stored]), FAILS);
+    assert_eq!(confirmed_after(&[Noted::HintGrown { hint, token: 1 }]), PASSES);
+    assert_eq!(confirmed_after(&[stored, Noted::HintUnlogged { hint, batch }]), PASSES);
+    assert_eq!(confirmed_after(&[stored, Noted::Started]), PASSES);
+    let recovered = Noted::HintRecovered { hint, batch };
+    assert_eq!(confirmed_after(&[stored, Noted::Started, recovered]), FAILS);
+}
+
 fn held(node: u32, from_ms: u64, to_ms: u64) -> Held {
     let (from_ns, to_ns) = (from_ms * MS, Some(to_ms * MS));
     Held { partition: 0, replica: 0, node: NodeNo(node), from_ns, to_ns, is_given: false }

@@ -12,6 +12,7 @@ use crate::observed::Observed;
 use crate::observed::protocol::{Note, Noted, Probe, Protocol};
 use crate::observed::registers::RegisterStep;
 use crate::plan::Scenario;
+use crate::run::budget;
 
 pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
     let words = Words::new(plan, &observed.history.keys);
@@ -21,12 +22,14 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
     }
     let removes = plan.changes.iter().any(|c| !c.remove.is_empty() || !c.lost.is_empty());
     let has_fences = removes || plan.changes_copies();
-    let mut protocol = Protocol { tokens, has_fences, ..Protocol::default() };
+    let quiet_ns = budget::quiet_ms(plan) * 1_000_000;
+    let mut protocol = Protocol { tokens, has_fences, quiet_ns, ..Protocol::default() };
     let mut reader = Reader {
         words,
         partition_bits: plan.settings.partitions.ilog2(),
         stored: Vec::new(),
         hint_key: None,
+        logged_hint: 0,
         moved: 0,
     };
     for event in trace.events() {
@@ -89,6 +92,8 @@ struct Reader {
     stored: Vec<(node::Word, node::Write)>,
     /// The key of the next event about a hint.
     hint_key: Option<KeyIndex>,
+    /// The hint that was logged last.
+    logged_hint: u64,
     /// The partition that a request has just missed.
     moved: u64,
 }
@@ -101,6 +106,7 @@ impl Reader {
             },
             node::WriteMinted => self.stored.clear(),
             node::HintKey { key } => self.hint_key = self.words.own.get(&key.0).copied(),
+            node::HintLogged { hint } => self.logged_hint = hint.0,
             node::ReplicaMoved { partition } => self.moved = partition.into(),
             _ => {},
         });
@@ -122,6 +128,7 @@ impl Reader {
                 Noted::HintStored { token: key.0, owner: local(owner) }
             },
             node::HintLogged { hint, batch } => Noted::HintLogged { hint: hint.0, batch },
+            node::HintGrown { key } => Noted::HintGrown { hint: self.logged_hint, token: key.0 },
             node::HintUnlogged { hint, batch } => Noted::HintUnlogged { hint: hint.0, batch },
             node::HintRecovered { hint, batch } => Noted::HintRecovered { hint: hint.0, batch },
             node::HintExpired { key } => Noted::HintExpired(key.0),
