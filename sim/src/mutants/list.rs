@@ -264,7 +264,7 @@ const TOMBSTONES: &[Bug] = &[
         "hinted-tombstone-is-collected",
         "a tombstone is collected though a hint for its partition is left",
     ),
-    ("hinted-key-is-confirmed", "a replica confirms a tombstone while it has a hint for that key"),
+    ("hinted-key-is-confirmed", "a node confirms a tombstone while it has a hint for that key"),
     (
         "collection-removes-newer-writes",
         "the collection removes a value that was written meanwhile",
@@ -553,5 +553,6 @@ pub(super) const LOAD: &[Bug] = &[
     ("overflowed-partitions-take-turns", "dead keys beyond the list are found at a fixed rate"),
     ("values-fill-the-whole-disk", "new values take the room that deletes and compaction need"),
     ("obsolete-tables-wait-for-flushes", "merged tables are removed only when no flush is due"),
+    ("fallback-hint-blocks-its-partition", "a hint for a full node holds up all keys beside it"),
     ("slow-node-keeps-its-place", "reads and forwarded writes go to a slow node as to any other"),
 ];

@@ -7,6 +7,11 @@ use crate::key::Key;
 /// Most keys in one message.
 pub const KEYS_MAX: usize = 512;
 
+/// Stands for the digest of a key of which the owner is no home replica. The owner confirms such an
+/// entry if it keeps no hint for the key. A version that does not know this confirms nothing.
+#[doc(hidden)]
+pub const HINTS_ONLY: u64 = 0;
+
 /// Request of the driver to an owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Question {
@@ -15,7 +20,8 @@ pub enum Question {
     Survey {
         /// Partitions that may have hints, in order.
         partitions: Vec<u32>,
-        /// Keys of which the owner is a home replica, with the digests of their objects.
+        /// Keys of which the owner is a home replica, with the digests of their objects. Other
+        /// keys have `HINTS_ONLY`. Of each partition, it has all keys of the round or none.
         entries: Vec<(Key, u64)>,
     },
     /// Tells a home replica to remove keys. If it is lost, exchanges bring the keys back, and a
@@ -46,8 +52,8 @@ pub struct Survey {
     pub began_ms: u64,
     /// Running time when it had finished, in milliseconds.
     pub ended_ms: u64,
-    /// Partitions with hints, including hints that a restart might bring back. In order. A home
-    /// replica may leave the keys with hints out of `held` instead.
+    /// Partitions with hints, including hints that a restart might bring back. In order. An owner
+    /// that was told the keys of a partition may leave those with hints out of `held` instead.
     pub hinted: Vec<u32>,
     /// Indexes of the entries whose objects are held exactly like this, collectable and on disk. In
     /// order.

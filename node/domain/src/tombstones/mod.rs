@@ -29,9 +29,10 @@
 //!    is down, unverified or being rebuilt does not confirm this. Then nothing is collected,
 //!    however long that takes.
 //! 2. **A hint.** Every owner has to confirm that it keeps no hint for the key. A home
-//!    replica is told the keys, and does not confirm those with a hint. Other owners, and all
-//!    while replicas move, answer for the whole partition. The removal of hints must be in the
-//!    synced log, or a restart would bring them back.
+//!    replica is told the keys, and does not confirm those with a hint. Other owners name the
+//!    partitions with hints, and are then told their keys too: a full node takes no hints until
+//!    its other keys are collected. While replicas move, a hint counts for its whole partition.
+//!    The removal of hints must be in the synced log, or a restart would bring them back.
 //! 3. **A message, or a request that has read the old value.** Both end within the quiet time. Each
 //!    owner counts it in *running time*, which stands still while the process is paused
 //!    ([`RunningTime`]). So a paused owner first has to run on for the quiet time, and by then it

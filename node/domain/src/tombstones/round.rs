@@ -9,7 +9,7 @@
 //! The service sends the surveys. This module decides what the answers prove:
 //!
 //! - A key stays in the round only if every home replica holds it as the driver does, and no owner
-//!   keeps a hint for its partition. This must be so in both surveys.
+//!   keeps a hint for it. This must be so in both surveys.
 //! - Every owner must have run for the quiet time, from the end of its first answer to the
 //!   beginning of its second one.
 //! - The generation of every owner's folder must have risen in between. So a copy of the folder
@@ -18,7 +18,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::message::{KEYS_MAX, Process, Question, Survey};
+use super::message::{HINTS_ONLY, KEYS_MAX, Process, Question, Survey};
 use crate::key::Key;
 use crate::ring::NodeIndex;
 use starling_runtime::mutant;
@@ -47,6 +47,8 @@ pub struct Round {
     /// Keys that an answer did not confirm.
     rejected: Vec<Candidate>,
     owners: Vec<NodeIndex>,
+    /// In the present survey, these owners are told the keys of these partitions for their hints.
+    narrowed: BTreeSet<(NodeIndex, u32)>,
     /// Answers to the first survey.
     first: BTreeMap<NodeIndex, FirstAnswer>,
 }
@@ -78,7 +80,13 @@ impl Round {
     /// If there are more than [`KEYS_MAX`] candidates.
     pub fn new(candidates: Vec<Candidate>, owners: Vec<NodeIndex>) -> Self {
         assert!(candidates.len() <= KEYS_MAX, "{} candidates", candidates.len());
-        Self { candidates, rejected: Vec::new(), owners, first: BTreeMap::new() }
+        Self {
+            candidates,
+            rejected: Vec::new(),
+            owners,
+            narrowed: BTreeSet::new(),
+            first: BTreeMap::new(),
+        }
     }
 
     /// Owners to ask.
@@ -100,10 +108,42 @@ impl Round {
     /// The survey for `owner`.
     pub fn question(&self, owner: NodeIndex) -> Question {
         let partitions: BTreeSet<u32> = self.candidates.iter().map(|c| c.partition).collect();
-        Question::Survey {
-            partitions: partitions.into_iter().collect(),
-            entries: entries_for(&self.candidates, owner),
+        let mut entries = Vec::new();
+        for candidate in &self.candidates {
+            if let Some(digest) = self.digest_for(candidate, owner) {
+                entries.push((candidate.key.clone(), digest));
+            }
         }
+        Question::Survey { partitions: partitions.into_iter().collect(), entries }
+    }
+
+    /// Takes out the `answers` that name a partition with hints whose keys the owner was not told.
+    /// Returns those owners. Their next question has the keys.
+    #[doc(hidden)]
+    pub fn narrow(&mut self, answers: &mut Answers) -> Vec<NodeIndex> {
+        let mut again = BTreeSet::new();
+        for (owner, answer) in answers.iter() {
+            for Candidate { partition, home, .. } in &self.candidates {
+                if answer.hinted.contains(partition)
+                    && !home.contains(owner)
+                    && !mutant("hinted-tombstone-is-collected")
+                    && !mutant("fallback-hint-blocks-its-partition")
+                {
+                    self.narrowed.insert((*owner, *partition));
+                    again.insert(*owner);
+                }
+            }
+        }
+        answers.retain(|owner, _| !again.contains(owner));
+        again.into_iter().collect()
+    }
+
+    /// The digest with which `owner` is asked about `candidate`. `None`: it is not told that key.
+    fn digest_for(&self, candidate: &Candidate, owner: NodeIndex) -> Option<u64> {
+        if candidate.home.contains(&owner) {
+            return Some(candidate.digest);
+        }
+        self.narrowed.contains(&(owner, candidate.partition)).then_some(HINTS_ONLY)
     }
 
     /// Takes the answers to the first survey. Returns false if the round is over: an owner did not
@@ -147,8 +187,8 @@ impl Round {
         self.owners.iter().all(|owner| answers.contains_key(owner))
     }
 
-    /// Drops the candidates that a home replica does not hold, or for whose partition an owner
-    /// keeps a hint.
+    /// Drops the candidates that an owner was told and does not confirm, or whose partition it
+    /// names for its hints.
     fn keep_confirmed(&mut self, answers: &Answers) {
         let mut confirmed = vec![true; self.candidates.len()];
         for (from, answer) in answers {
@@ -156,7 +196,7 @@ impl Round {
             // Index in the entries that this owner was asked about.
             let mut index = 0;
             for (candidate, confirmed) in self.candidates.iter().zip(&mut confirmed) {
-                if candidate.home.contains(from) {
+                if self.digest_for(candidate, *from).is_some() {
                     *confirmed &=
                         held.contains(&index) || mutant("tombstone-is-collected-too-early");
                     index += 1;
@@ -165,6 +205,7 @@ impl Round {
                     || mutant("hinted-tombstone-is-collected");
             }
         }
+        self.narrowed.clear();
         let mut confirmed = confirmed.into_iter();
         self.rejected.extend(self.candidates.extract_if(.., |_| confirmed.next() != Some(true)));
     }
@@ -274,6 +315,37 @@ mod tests {
             change(&mut changed);
             let proven = second.second(&changed, QUIET);
             assert_eq!(proven, expected.map_or(Proof::Void, Proof::Collect), "{name}, later");
+        }
+    }
+
+    #[test]
+    fn a_fallback_with_hints_is_asked_about_each_key_of_that_partition() {
+        let (fallback, neighbour) = (NodeIndex(3), Candidate { digest: 9, ..candidate(0) });
+        let all = vec![candidate(0), neighbour.clone(), candidate(1)];
+        let table = [
+            ("hints for other keys", vec![], vec![0, 1, 2], all.clone()),
+            ("a hint for the first", vec![], vec![1, 2], vec![neighbour, candidate(1)]),
+            ("an older version", vec![0], vec![2], vec![candidate(1)]),
+        ];
+        for (name, hinted, held, left) in table {
+            let mut round = Round::new(all.clone(), (0..4).map(NodeIndex).collect());
+            let usual = round.question(fallback);
+            let mut first = answers(&round, 0);
+            assert_eq!(round.narrow(&mut first), []);
+            first.get_mut(&fallback).unwrap().hinted = vec![0];
+            assert_eq!(round.narrow(&mut first), [fallback]);
+            assert!(!round.clone().first(&first), "its first answer no longer counts");
+            let Question::Survey { entries, .. } = round.question(fallback) else { panic!() };
+            assert_eq!((entries[1].1, entries[2].1), (HINTS_ONLY, 1));
+            first.insert(fallback, Survey { hinted, held, ..answers(&round, 0)[&fallback] });
+            assert!(round.first(&first));
+            assert_eq!(round.candidates(), left, "{name}");
+            let (Question::Survey { entries: before, .. }, Question::Survey { entries, .. }) =
+                (usual, round.question(fallback))
+            else {
+                panic!()
+            };
+            assert_eq!(entries, before, "each survey begins with partitions");
         }
     }
 

@@ -8,7 +8,7 @@ use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{PartitionId, RingNumber};
-use crate::domain::tombstones::message::{Answer, Process, Question, Survey};
+use crate::domain::tombstones::message::{Answer, HINTS_ONLY, Process, Question, Survey};
 use crate::domain::tombstones::{RunningTime, TICK};
 use crate::rpc::message::RequestHead;
 use crate::runtime::time::{self, Instant};
@@ -124,14 +124,7 @@ impl Answering {
         let mut held = Vec::new();
         for (place, (key, digest)) in entries.iter().enumerate() {
             yield_after_step(place).await;
-            let LocalCopy::Verified(Some(object)) = engine.local_copy(key).await.ok()? else {
-                continue;
-            };
-            let is_held = self.replica.partitions().held(key.token()).is_some();
-            let now_ms = time::wall_clock_ms();
-            if is_held
-                && object.digest() == *digest
-                && object.collectable_at_ms().is_some_and(|at| at <= now_ms)
+            if self.agrees(key, *digest).await?
                 && (!self.has_hint(key) || mutant("hinted-key-is-confirmed"))
             {
                 held.push(place as u32);
@@ -151,6 +144,18 @@ impl Answering {
         let hinted = hinted.into_iter().collect();
         let ended_ms = self.ran_ms();
         Some(Answer::Survey(Survey { process, generation, began_ms, ended_ms, hinted, held }))
+    }
+
+    /// True if this node holds `key` as the driver expects. `None`: it cannot read the key.
+    async fn agrees(&self, key: &Key, digest: u64) -> Option<bool> {
+        let is_held = || self.replica.partitions().held(key.token()).is_some();
+        if digest == HINTS_ONLY && !is_held() {
+            return Some(true);
+        }
+        let copy = self.replica.engine().local_copy(key).await.ok()?;
+        let LocalCopy::Verified(Some(object)) = copy else { return Some(false) };
+        let is_dead = object.collectable_at_ms().is_some_and(|at| at <= time::wall_clock_ms());
+        Some(is_held() && object.digest() == digest && is_dead)
     }
 
     fn has_hint(&self, key: &Key) -> bool {

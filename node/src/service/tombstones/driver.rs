@@ -176,7 +176,7 @@ impl Driver {
         if rounds.is_empty() {
             return false;
         }
-        let answers = self.ask_all(ring, &rounds).await;
+        let answers = self.ask_all(ring, &mut rounds).await;
         let mut proven = Vec::new();
         for (mut round, answers) in rounds.into_iter().zip(answers) {
             let proof = round.second(&answers, self.options.quiet);
@@ -230,9 +230,9 @@ impl Driver {
             candidates.push(Candidate { partition: partition.0, key, digest, home });
         }
         let rounds = candidates.chunks(round_keys);
-        let rounds: Vec<Round> =
+        let mut rounds: Vec<Round> =
             rounds.map(|keys| Round::new(keys.to_vec(), view.owners())).collect();
-        let answers = self.ask_all(ring, &rounds).await;
+        let answers = self.ask_all(ring, &mut rounds).await;
         let mut confirmed = 0;
         for (mut round, answers) in rounds.into_iter().zip(answers) {
             let goes_on = round.first(&answers);
@@ -274,9 +274,10 @@ impl Driver {
     async fn ask_all(
         &mut self,
         ring: RingNumber,
-        rounds: &[Round],
+        rounds: &mut [Round],
     ) -> Vec<BTreeMap<NodeIndex, Survey>> {
-        let answers = calls::all(rounds.iter().map(|round| self.ask(ring, round)).collect()).await;
+        let answers =
+            calls::all(rounds.iter_mut().map(|round| self.ask(ring, round)).collect()).await;
         let keys: usize = rounds.iter().map(|round| round.candidates().len()).sum();
         if rounds.iter().zip(&answers).any(|(round, answers)| answers.len() < round.owners().len())
         {
@@ -288,8 +289,20 @@ impl Driver {
     }
 
     /// Asks all members about `round`. Members that do not answer are missing in the result.
-    async fn ask(&self, ring: RingNumber, round: &Round) -> BTreeMap<NodeIndex, Survey> {
-        let asked = round.owners().iter().map(|owner| async {
+    async fn ask(&self, ring: RingNumber, round: &mut Round) -> BTreeMap<NodeIndex, Survey> {
+        let mut answers = self.survey(ring, round, round.owners()).await;
+        let again = round.narrow(&mut answers);
+        answers.extend(self.survey(ring, round, &again).await);
+        answers
+    }
+
+    async fn survey(
+        &self,
+        ring: RingNumber,
+        round: &Round,
+        owners: &[NodeIndex],
+    ) -> BTreeMap<NodeIndex, Survey> {
+        let asked = owners.iter().map(|owner| async {
             let answer = self.call(*owner, ring, round.question(*owner)).await;
             match answer {
                 Some(Answer::Survey(survey)) => Some((*owner, survey)),

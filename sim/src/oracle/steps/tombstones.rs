@@ -16,7 +16,7 @@ use crate::oracle::{Check, Ledger};
 const CONFIRMED: Check = Check::safety(4, "confirm-before-collect");
 /// A tombstone is collected no sooner than the longest request and 10 s after its first survey.
 const QUIET: Check = Check::safety(4, "quiet-before-collect");
-/// A replica confirms no tombstone while it keeps a hint for that key.
+/// A node confirms no tombstone while it keeps a hint for that key.
 const UNHINTED: Check = Check::safety(4, "hints-block-confirmation");
 
 /// The speed of the fastest clock that a plan can have.
