@@ -50,6 +50,11 @@ impl Shared {
     pub(super) fn try_begin_compaction(&self) -> bool {
         // The open segment is never removed, and holds the values that were written last.
         self.commits.wants_segment.store(true, Ordering::Release);
+        self.try_compact_memtable()
+    }
+
+    /// The same without a new segment of the log, which takes space at first.
+    pub(super) fn try_compact_memtable(&self) -> bool {
         // The markers of the removed keys have to be in tables too.
         let is_sealed = self.tree.seal_now().is_some();
         if is_sealed {

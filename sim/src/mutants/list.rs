@@ -554,5 +554,6 @@ pub(super) const LOAD: &[Bug] = &[
     ("values-fill-the-whole-disk", "new values take the room that deletes and compaction need"),
     ("obsolete-tables-wait-for-flushes", "merged tables are removed only when no flush is due"),
     ("fallback-hint-blocks-its-partition", "a hint for a full node holds up all keys beside it"),
+    ("rewrites-take-the-working-space", "promises and renewals take the room of compaction"),
     ("slow-node-keeps-its-place", "reads and forwarded writes go to a slow node as to any other"),
 ];

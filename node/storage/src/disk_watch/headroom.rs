@@ -7,7 +7,8 @@
 //! |---|---|
 //! | a live value | the working space and the margin |
 //! | an expired value | the working space and half of the margin |
-//! | no value | the memtable and a quarter of the margin |
+//! | no new value | the working space and a quarter of the margin |
+//! | the delete of its values | the memtable and a quarter of the margin |
 //! | the removal of a key | nothing |
 //!
 //! The *working space* is what it takes to flush all memtables, log all hints again, and compact
@@ -39,8 +40,11 @@ enum Growth {
     LiveValue,
     /// A key is collected only once all its replicas have it.
     ExpiredValue,
-    /// A tombstone, a renewal, or the promise of a register.
-    NoValue,
+    /// A renewal, the promise of a register, or a tombstone that frees nothing. The whole object is
+    /// written again, with the values that it had.
+    NoNewValue,
+    /// It may use the working space, since the next compaction then has less to write.
+    Delete,
     Removal,
 }
 
@@ -115,7 +119,16 @@ impl Headroom {
 
 impl Growth {
     fn of(before: Option<&Object>, after: &Object, now_ms: u64) -> Self {
-        let mut growth = if after.is_empty() { Self::Removal } else { Self::NoValue };
+        if after.is_empty() {
+            return Self::Removal;
+        }
+        let has_value = |object: &Object| {
+            object.siblings().iter().any(|sibling| sibling.content != Content::Tombstone)
+        };
+        if before.is_some_and(has_value) && !has_value(after) {
+            return Self::Delete;
+        }
+        let mut growth = Self::NoNewValue;
         for sibling in after.siblings() {
             let is_new = before.is_none_or(|before| before.sibling(sibling.dot).is_none());
             if is_new && sibling.visible(now_ms).is_some() {
@@ -130,18 +143,21 @@ impl Growth {
 
 impl Account {
     /// The free space that a write needs.
-    const fn needed(&self, growth: Growth) -> u64 {
+    fn needed(&self, growth: Growth) -> u64 {
         match growth {
             // The gap keeps a node from changing its state with each write.
             Growth::LiveValue if self.is_low => self.working + self.margin + self.margin / 4,
             Growth::LiveValue => self.working + self.margin,
             Growth::ExpiredValue => self.working + self.margin / 2,
-            Growth::NoValue => self.memtable + self.margin / 4,
+            Growth::NoNewValue if !mutant("rewrites-take-the-working-space") => {
+                self.working + self.margin / 4
+            }
+            Growth::NoNewValue | Growth::Delete => self.memtable + self.margin / 4,
             Growth::Removal => 0,
         }
     }
 
-    const fn spare(&self) -> u64 {
+    fn spare(&self) -> u64 {
         self.free.saturating_sub(self.needed(Growth::LiveValue))
     }
 
@@ -158,10 +174,12 @@ impl Account {
         true
     }
 
-    /// A compaction rewrites all tables. It is worth that if it may double the spare space.
+    /// A compaction rewrites all tables. It is worth that if it may double the spare space, or if
+    /// the writes that lead to a collection wait for it.
     fn wants_compaction(&self) -> bool {
         let gain = self.shrunk.saturating_add(if self.is_low { self.logged } else { 0 });
-        gain >= self.spare().max(self.margin / 4)
+        let is_urgent = self.free < self.needed(Growth::NoNewValue);
+        gain >= self.spare().max(self.margin / if is_urgent { 32 } else { 4 })
     }
 
     fn shortage(&self) -> String {
@@ -186,18 +204,28 @@ pub(super) async fn watch(shared: Arc<Shared>, folder: Arc<Path>) {
                 tracing::info!("the disk has room for new values again");
             }
             was_low = account.is_low;
-            // A flush that cannot succeed would only take the last room from the log.
-            if account.wants_compaction()
-                && account.free >= account.memtable
-                && !shared.tree.is_reclaiming()
-                && shared.try_begin_compaction()
-                && let Some(account) = shared.headroom.account().as_mut()
-            {
-                (account.logged, account.shrunk) = (0, 0);
-            }
+            make_room(&shared, account);
         }
         let is_tight = shared.headroom.is_tight.load(Ordering::Relaxed);
         time::sleep(if is_tight { TICK } else { LOOK_EVERY }).await;
+    }
+}
+
+fn make_room(shared: &Shared, account: Account) {
+    // A flush that cannot succeed would only take the last room from the log.
+    if !account.wants_compaction() || account.free < account.memtable {
+        return;
+    }
+    let has_begun = if shared.tree.is_reclaiming() {
+        // A compaction that lacks room fails until it knows of the keys that have gone since.
+        account.free < account.working
+            && account.shrunk >= account.margin / 4
+            && shared.try_compact_memtable()
+    } else {
+        shared.try_begin_compaction()
+    };
+    if has_begun && let Some(account) = shared.headroom.account().as_mut() {
+        (account.logged, account.shrunk) = (0, 0);
     }
 }
 
@@ -225,10 +253,25 @@ mod tests {
     #[test]
     fn each_kind_of_write_leaves_room_for_the_next() {
         let mut account = Account { free: 2_000, working: 600, margin: 400, ..Account::default() };
-        let kinds = [Growth::LiveValue, Growth::ExpiredValue, Growth::NoValue, Growth::Removal];
+        let kinds = [
+            Growth::LiveValue,
+            Growth::ExpiredValue,
+            Growth::NoNewValue,
+            Growth::Delete,
+            Growth::Removal,
+        ];
         let admitted = kinds.map(|growth| (0..999).filter(|_| account.admit(growth, 10)).count());
-        assert_eq!(admitted, [51, 10, 35, 999]);
+        assert_eq!(admitted, [51, 10, 5, 30, 999]);
         assert!(account.is_low && account.wants_compaction());
+    }
+
+    #[test]
+    fn refused_rewrites_get_their_room_back_by_a_compaction() {
+        let mut account = Account { free: 800, working: 600, margin: 400, ..Account::default() };
+        while account.free >= account.needed(Growth::NoNewValue) {
+            assert!(!account.wants_compaction() && account.admit(Growth::NoNewValue, 10));
+        }
+        assert!(account.wants_compaction() && account.free >= account.working);
     }
 
     #[test]
