@@ -196,7 +196,9 @@ const MEASUREMENTS: &[Measurement] = &[
     Measurement {
         command: "run --release --manifest-path tests/peer_bench/Cargo.toml lasting",
         figures: &[
-            plain("15 minutes of TTLs and deletes: writes per second", &["\nall:"]),
+            plain("TTLs and deletes: writes per second in minute 1", &["speed, minute 1:"]),
+            plain("the same in minute 4, beside their collection", &["speed, minute 4:"]),
+            plain("15 minutes at half of that: writes per second", &["\nall:"]),
             plain("the same: failed writes", &["\nall:", "writes/s,"]),
             plain("the same: disk in the last third, relative to the second", &["\ndisk,", " = "]),
             plain(

@@ -16,8 +16,9 @@ const CONNECTIONS: u32 = 64;
 const TTL_S: u32 = 30;
 /// One of so many keys has no TTL, and is deleted.
 const DELETED_EVERY: u32 = 4;
-/// The time for which the highest rate is measured, on a cluster of its own.
-const CALIBRATION: Duration = Duration::from_secs(30);
+/// The minutes at full speed, on a cluster of their own. The last one gives the highest rate: only
+/// by then does each write also cost a collection and its compactions.
+const CALIBRATION_MINUTES: u32 = 4;
 const MINUTE: Duration = Duration::from_secs(60);
 const SAMPLES_PER_MINUTE: u32 = 30;
 
@@ -70,16 +71,20 @@ async fn highest_rate(binary: &Path) -> Result<f64> {
     let processes = starling::start(binary).await?;
     let period = Rc::new(RefCell::new(Period::default()));
     let writers = start_writers(&processes, Duration::ZERO, &period).await?;
-    tokio::time::sleep(CALIBRATION).await;
+    let mut rate = 0.0;
+    for minute in 1..=CALIBRATION_MINUTES {
+        tokio::time::sleep(MINUTE).await;
+        let Period { failures, latencies, .. } = period.take();
+        if failures > 0 {
+            return Err(format!("{failures} writes failed").into());
+        }
+        rate = latencies.len() as f64 / MINUTE.as_secs_f64();
+        println!("full speed, minute {minute}: {rate:.0} writes/s");
+    }
     for writer in writers {
         writer.abort();
     }
-    match period.take() {
-        Period { failures: 0, latencies, .. } => {
-            Ok(latencies.len() as f64 / CALIBRATION.as_secs_f64())
-        }
-        Period { failures, .. } => Err(format!("{failures} writes failed").into()),
-    }
+    Ok(rate)
 }
 
 /// Each connection sends one write in each `interval`.
