@@ -142,7 +142,7 @@ impl Shared {
     /// True if it had none before.
     pub(super) fn reserve_held(&self) -> bool {
         let was_missing = self.commits.reserve_held();
-        self.tree.obsolete.wake_flush_task();
+        self.tree.flush_task.notify_one();
         self.tree.wake_compaction();
         was_missing
     }

@@ -88,7 +88,7 @@ async fn next_job(shared: &Shared) -> Job {
         {
             return Job::Flush(oldest);
         }
-        shared.tree.obsolete.flush_task_wake().await;
+        shared.tree.flush_task.notified().await;
     }
 }
 

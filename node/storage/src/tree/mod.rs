@@ -78,6 +78,8 @@ pub(super) struct Tree {
     commits: Arc<Commits>,
     memory: Mutex<Memory>,
     pub(super) obsolete: Arc<ObsoleteFiles>,
+    /// Wakes the flush task.
+    pub(super) flush_task: Arc<Notify>,
     /// Wakes compaction.
     compaction: Notify,
 }
@@ -92,7 +94,7 @@ pub(super) struct Memory {
     /// All that is beneath the memtable.
     view: Arc<View>,
     closed: bool,
-    obsolete: Arc<ObsoleteFiles>,
+    flush_task: Arc<Notify>,
     work: TableWork,
 }
 
@@ -137,7 +139,7 @@ impl Memory {
         let mut view = View::clone(&self.view);
         view.sealed.insert(0, Arc::new(Sealed { memtable, batches }));
         self.view = Arc::new(view);
-        self.obsolete.wake_flush_task();
+        self.flush_task.notify_one();
     }
 
     /// Puts `object` under `key`, in the memtable and in the open batch.
@@ -169,16 +171,23 @@ impl Tree {
         let upper = memtable.len() as u64 + upper.map(|live| live.meta.entries).sum::<u64>();
         let last = view.version.levels.last().into_iter().flatten();
         let removals = upper.saturating_sub(last.map(|live| live.meta.entries).sum::<u64>() / 2);
+        let flush_task = Arc::new(Notify::new());
         let memory = Memory {
             memtable,
             memtable_bytes_max: options.memtable_bytes,
             first_batch,
             view: Arc::new(view),
             closed: false,
-            obsolete: obsolete.clone(),
+            flush_task: flush_task.clone(),
             work: TableWork { removals, ..TableWork::default() },
         };
-        Self { commits, memory: Mutex::new(memory), obsolete, compaction: Notify::new() }
+        Self {
+            commits,
+            memory: Mutex::new(memory),
+            obsolete,
+            flush_task,
+            compaction: Notify::new(),
+        }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Memory> {
@@ -190,7 +199,7 @@ impl Tree {
     pub(super) fn close(&self) {
         self.lock().closed = true;
         self.obsolete.removal_task.notify_one();
-        self.obsolete.wake_flush_task();
+        self.flush_task.notify_one();
         self.compaction.notify_one();
     }
 }
@@ -318,7 +327,7 @@ impl Tree {
         if !mutant("flush-wakes-no-writers") {
             self.commits.room.notify_waiters();
         }
-        self.obsolete.wake_flush_task();
+        self.flush_task.notify_one();
         self.compaction.notify_one();
     }
 

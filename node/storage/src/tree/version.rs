@@ -45,8 +45,6 @@ pub(crate) struct ObsoleteFiles {
     paths: Mutex<Vec<PathBuf>>,
     /// Wakes the task that removes them.
     pub(super) removal_task: Notify,
-    /// Wakes the flush task.
-    flush_task: Notify,
 }
 
 impl ObsoleteFiles {
@@ -62,15 +60,6 @@ impl ObsoleteFiles {
     /// Takes all paths.
     pub(super) fn take(&self) -> Vec<PathBuf> {
         std::mem::take(&mut self.paths())
-    }
-
-    pub(crate) fn wake_flush_task(&self) {
-        self.flush_task.notify_one();
-    }
-
-    /// Waits until the flush task may have something to do.
-    pub(super) async fn flush_task_wake(&self) {
-        self.flush_task.notified().await;
     }
 }
 

@@ -137,7 +137,7 @@ impl Verification {
             changes.waiting.push(RangeChange { change: Change::Unverified(*range), done: None });
         }
         drop(changes);
-        self.tree.obsolete.wake_flush_task();
+        self.tree.flush_task.notify_one();
         self.salvaged.notify_waiters();
     }
 
@@ -170,7 +170,7 @@ impl Verification {
             changes.verifying += 1;
         }
         drop(changes);
-        self.tree.obsolete.wake_flush_task();
+        self.tree.flush_task.notify_one();
         Some(receiver)
     }
 
@@ -194,7 +194,7 @@ impl Verification {
             changes.waiting.push(RangeChange { change, done: Some(done) });
         }
         drop(changes);
-        self.tree.obsolete.wake_flush_task();
+        self.tree.flush_task.notify_one();
         receiver
     }
 
