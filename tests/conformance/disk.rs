@@ -60,6 +60,7 @@ rows! {
     create_dir_all_over_things => ["ok", "ok", "AlreadyExists", "NotADirectory", "ok"];
     space_of_a_folder => ["ok", "true", "NotFound"];
     id_follows_the_file => ["NotFound", "true", "false", "false"];
+    sample_ends_with_the_file => ["5", "bcd", "e", "", "IsADirectory"];
     lock_twice => ["ok", "WouldBlock", "WouldBlock", "ok"];
     lock_belongs_to_the_file_not_its_name => ["ok", "ok", "WouldBlock", "0"];
     lock_refuses => ["IsADirectory", "NotFound", "NotADirectory"];
@@ -411,13 +412,22 @@ mod rows {
 
     pub(super) async fn id_follows_the_file(dir: PathBuf) -> Vec<String> {
         let _open = new(&dir, "f").await;
-        let original = fs::file_id(&dir.join("f")).await.unwrap();
+        let original = fs::sample(&dir.join("f"), &[], 0).await.unwrap().id;
         rename(&dir.join("f"), &dir.join("moved")).await.unwrap();
-        let mut found = vec![outcome(&fs::file_id(&dir.join("f")).await)];
+        let mut found = vec![outcome(&fs::sample(&dir.join("f"), &[], 0).await)];
         new(&dir, "f").await;
         for path in [dir.join("moved"), dir.join("f"), dir] {
-            found.push((fs::file_id(&path).await.unwrap() == original).to_string());
+            found.push((fs::sample(&path, &[], 0).await.unwrap().id == original).to_string());
         }
+        found
+    }
+
+    pub(super) async fn sample_ends_with_the_file(dir: PathBuf) -> Vec<String> {
+        new(&dir, "f").await.write_all_at(0, "abcde".into()).await.unwrap();
+        let sample = fs::sample(&dir.join("f"), &[1, 4, 9], 3).await.unwrap();
+        let mut found = vec![sample.len.to_string()];
+        found.extend(sample.excerpts.into_iter().map(|bytes| String::from_utf8(bytes).unwrap()));
+        found.push(outcome(&fs::sample(&dir, &[0], 1).await));
         found
     }
 

@@ -2,7 +2,6 @@
 
 use std::ops::Bound;
 use std::path::Path;
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex as StdMutex, PoisonError};
 use std::{fmt, io};
 
@@ -19,6 +18,7 @@ use super::local_copy::LocalCopy;
 use super::log::append::{Device, Disk};
 use super::opening::{self, Files, Opened};
 use super::quarantine::Quarantine;
+use super::recent_writes::RecentWrites;
 use super::recovery::Recovery;
 use super::registers::Registers;
 use super::shared::{Shared, Write};
@@ -55,7 +55,8 @@ pub struct Engine {
     pub(super) shared: Arc<Shared>,
     pub(super) folder: Arc<Path>,
     pub(super) quarantine: Arc<Quarantine>,
-    pub(super) manifest_number: Arc<AtomicU64>,
+    pub(super) log_writes: Arc<RecentWrites>,
+    pub(super) manifest_writes: Arc<RecentWrites>,
     pub(super) watermarks: Arc<StdMutex<Watermarks>>,
     pub(super) incomplete: Arc<StdMutex<std::collections::BTreeSet<u32>>>,
     pub(super) registers: Arc<StdMutex<Registers>>,
@@ -117,7 +118,8 @@ impl Engine {
         let Opened { shared, log, store, cache, lost } = opened;
 
         let recovery = Recovery::load(dir, shared.hints.now_ms()).await?;
-        let engine = Self::start(shared, cache, &store, recovery, identity_file);
+        let log_writes = log.recent_writes.clone();
+        let engine = Self::start(shared, cache, &store, log_writes, recovery, identity_file);
         engine.spawn_tasks(LogWriter::new(log), store, lock);
         if let Some((before, damage)) = &lost {
             salvage(&engine.shared, before, damage).await;
@@ -141,13 +143,15 @@ impl Engine {
         shared: Arc<Shared>,
         cache: Arc<BlockCache>,
         store: &Store<D>,
+        log_writes: Arc<RecentWrites>,
         recovery: Recovery,
         identity_file: IdentityFile,
     ) -> Self {
         Self {
             folder: identity_file.folder().into(),
             quarantine: store.quarantine.clone(),
-            manifest_number: store.manifest_number.clone(),
+            log_writes,
+            manifest_writes: store.manifest_writes.clone(),
             watermarks: Arc::default(),
             incomplete: Arc::default(),
             registers: Arc::default(),

@@ -75,6 +75,7 @@ mod opening;
 mod policies_file;
 #[doc(hidden)]
 pub mod quarantine;
+mod recent_writes;
 mod reclaim;
 mod recovery;
 mod refusals;

@@ -1,6 +1,8 @@
 //! The machine lets a node down: nothing reads its log, or its files are removed.
 
 use std::io::{BufRead, BufReader};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use starling::client::{Client, Request};
@@ -46,29 +48,13 @@ fn a_node_takes_no_writes_while_its_files_are_gone_or_replaced() {
         let processes = Processes::start_each(&[ALONE]).await;
         let (node, folder) = (processes.http[0], processes.folder.path());
         let (data, elsewhere) = (folder.join("data0"), folder.join("elsewhere"));
-        let newest = |prefix: &str| {
-            let names = data.read_dir().unwrap().map(|entry| entry.unwrap().file_name());
-            data.join(
-                names.filter(|name| name.to_string_lossy().starts_with(prefix)).max().unwrap(),
-            )
-        };
-        let is_refused = async |words: &str| {
-            until("the overview names the loss", async || {
-                let overview = send(node, "GET /v1/cluster/overview", "", "").await.1.to_string();
-                if overview.contains(words) { Ok(()) } else { Err(overview) }
-            })
-            .await;
-            let (status, problem, _) = send(node, "PUT /v1/kv/b/k", "", "1").await;
-            assert!(status == 503 && problem.to_string().contains(words), "{problem}");
-            assert_eq!(send(node, "GET /health/ready", "", "").await.0, 503);
-        };
-        for path in [newest("log-"), newest("manifest-"), data.clone()] {
+        for path in [newest(&data, "log-"), newest(&data, "manifest-"), data.clone()] {
             std::fs::rename(&path, &elsewhere).unwrap();
-            is_refused("was removed or moved").await;
+            until_refused(node, "was removed or moved").await;
             assert!(
                 Command::new("cp").arg("-a").args([&elsewhere, &path]).status().unwrap().success()
             );
-            is_refused("was replaced").await;
+            until_refused(node, "was replaced").await;
             std::fs::rename(&path, folder.join(path.file_name().unwrap()).with_extension("copy"))
                 .unwrap();
             std::fs::rename(&elsewhere, &path).unwrap();
@@ -77,4 +63,39 @@ fn a_node_takes_no_writes_while_its_files_are_gone_or_replaced() {
         }
     })
     .unwrap();
+}
+
+#[test]
+fn a_node_takes_no_writes_after_its_files_were_changed_in_place() {
+    task::block_on(1, async {
+        for (prefix, is_emptied) in [("log-", true), ("log-", false), ("manifest-", true)] {
+            let processes = Processes::start_each(&[ALONE]).await;
+            let node = processes.http[0];
+            let path = newest(&processes.folder.path().join("data0"), prefix);
+            let older = if is_emptied { Vec::new() } else { std::fs::read(&path).unwrap() };
+            assert_eq!(send(node, "PUT /v1/kv/b/before", "", "1").await.0, 200);
+            std::fs::write(&path, older).unwrap();
+            // If this write is still taken, it lies behind a hole.
+            send(node, "PUT /v1/kv/b/after", "", "2").await;
+            until_refused(node, "was truncated or overwritten").await;
+            assert_eq!(send(node, "GET /v1/kv/b/before", "", "").await.0, 200);
+        }
+    })
+    .unwrap();
+}
+
+fn newest(data: &Path, prefix: &str) -> PathBuf {
+    let names = data.read_dir().unwrap().map(|entry| entry.unwrap().file_name());
+    data.join(names.filter(|name| name.to_string_lossy().starts_with(prefix)).max().unwrap())
+}
+
+async fn until_refused(node: SocketAddr, words: &str) {
+    until("the overview names the loss", async || {
+        let overview = send(node, "GET /v1/cluster/overview", "", "").await.1.to_string();
+        if overview.contains(words) { Ok(()) } else { Err(overview) }
+    })
+    .await;
+    let (status, problem, _) = send(node, "PUT /v1/kv/b/k", "", "1").await;
+    assert!(status == 503 && problem.to_string().contains(words), "{problem}");
+    assert_eq!(send(node, "GET /health/ready", "", "").await.0, 503);
 }

@@ -555,5 +555,6 @@ pub(super) const LOAD: &[Bug] = &[
     ("obsolete-tables-wait-for-flushes", "merged tables are removed only when no flush is due"),
     ("fallback-hint-blocks-its-partition", "a hint for a full node holds up all keys beside it"),
     ("rewrites-take-the-working-space", "promises and renewals take the room of compaction"),
+    ("lost-log-takes-writes", "a node goes on to ack writes after its log was removed"),
     ("slow-node-keeps-its-place", "reads and forwarded writes go to a slow node as to any other"),
 ];

@@ -215,14 +215,35 @@ pub struct FileId {
     inode: u64,
 }
 
-/// Returns the id of the file or folder at `path`. Some file systems keep it only while the file
-/// is open.
+/// What [`sample`] has found.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Sample {
+    /// Some file systems keep it only while the file is open.
+    pub id: FileId,
+    /// The length of a file, in bytes.
+    pub len: u64,
+    /// The bytes at each offset. There are fewer at the end of the file.
+    pub excerpts: Vec<Vec<u8>>,
+}
+
+/// Identifies the file or folder at `path`, and reads `len` bytes at each of `offsets`.
+///
+/// The bytes count as cached, so injected read errors spare them. Else a periodic watcher would use
+/// up the errors that are meant for the reads of requests.
 ///
 /// # Errors
-/// `NotFound`, `NotADirectory`, or the disk's error.
-pub async fn file_id(path: &Path) -> io::Result<FileId> {
-    let found = call(Work::Name, |at| at.disk().metadata(path)).await?;
-    Ok(FileId { inode: found.inode })
+/// `NotFound`, `NotADirectory`, `IsADirectory` if a folder is to be read, or the disk's error.
+pub async fn sample(path: &Path, offsets: &[u64], len: usize) -> io::Result<Sample> {
+    call(Work::Name, |at| {
+        let found = at.disk().metadata(path)?;
+        let mut excerpts = Vec::new();
+        for offset in offsets {
+            excerpts.push(at.disk().read_cached(path, *offset, len)?.to_vec());
+        }
+        Ok(Sample { id: FileId { inode: found.inode }, len: found.len, excerpts })
+    })
+    .await
 }
 
 /// Renames the file at `from` to `to` in one step, replacing a file that was there. Durable after

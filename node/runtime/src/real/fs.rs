@@ -4,7 +4,7 @@
 //! they do: [`File::read_at`] if the page cache has the bytes, and [`File::write_all_at_and_sync`].
 
 use std::fs::{File as StdFile, OpenOptions as StdOptions, TryLockError};
-use std::io;
+use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -277,14 +277,38 @@ pub struct FileId {
     inode: u64,
 }
 
-/// Returns the id of the file or folder at `path`. Some file systems keep it only while the file
-/// is open.
+/// What [`sample`] has found.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Sample {
+    /// Some file systems keep it only while the file is open.
+    pub id: FileId,
+    /// The length of a file, in bytes.
+    pub len: u64,
+    /// The bytes at each offset. There are fewer at the end of the file.
+    pub excerpts: Vec<Vec<u8>>,
+}
+
+/// Identifies the file or folder at `path`, and reads `len` bytes at each of `offsets`.
 ///
 /// # Errors
-/// `NotFound`, `NotADirectory`, or the disk's error.
-pub async fn file_id(path: &Path) -> io::Result<FileId> {
-    let found = on_path(path, std::fs::metadata).await?;
-    Ok(FileId { device: found.dev(), inode: found.ino() })
+/// `NotFound`, `NotADirectory`, `IsADirectory` if a folder is to be read, or the disk's error.
+pub async fn sample(path: &Path, offsets: &[u64], len: usize) -> io::Result<Sample> {
+    let offsets = offsets.to_vec();
+    on_path(path, move |path| {
+        let mut file = StdFile::open(path)?;
+        let mut excerpts = Vec::new();
+        for offset in offsets {
+            let mut excerpt = Vec::new();
+            file.seek(SeekFrom::Start(offset))?;
+            (&file).take(len as u64).read_to_end(&mut excerpt)?;
+            excerpts.push(excerpt);
+        }
+        let found = file.metadata()?;
+        let id = FileId { device: found.dev(), inode: found.ino() };
+        Ok(Sample { id, len: found.len(), excerpts })
+    })
+    .await
 }
 
 /// Renames the file at `from` to `to` in one step, replacing a file that was there. Durable after

@@ -508,9 +508,9 @@ impl Pending {
         Some((before, self.segments[at]))
     }
 
-    /// The numbers of the oldest and the newest segment.
-    pub(crate) fn outer_segments(&self) -> Option<(u64, u64)> {
-        Some((self.segments.front()?.number, self.segments.back()?.number))
+    /// The segments that a restart needs, oldest first.
+    pub(crate) const fn segments(&self) -> &VecDeque<Segment> {
+        &self.segments
     }
 
     pub(super) fn released(&mut self, number: u64) {

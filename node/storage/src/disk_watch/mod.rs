@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `hang` | a sync or a flush does not end | no write waits for room in memory |
 //! | `headroom` | little space is left | new values are refused |
-//! | `presence` | the files were removed or replaced | all writes are refused |
+//! | `presence` | the files were removed, replaced or overwritten | all writes are refused |
 //!
 //! Each ends by itself when its cause does.
 

@@ -1,38 +1,55 @@
-//! Notices that the directory or its files were removed, moved or replaced under the running node.
+//! Notices that another program has removed, replaced or overwritten the files of the running node.
 //!
 //! Writes to an open file succeed although it has no name, and a restart finds none of them. They
 //! are still acked for up to one [`LOOK_EVERY`]: a check at each sync would slow all writes down.
 //!
 //! A copy has the name of its original, so the files that the engine has open are compared by id.
+//! A change in place keeps the id, so their [recent writes](crate::recent_writes) are read back.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::LOOK_EVERY;
+use crate::log::format::SEGMENT_MAGIC;
+use crate::log::replay::Segment;
 use crate::log::segment_path;
 use crate::manifest::manifest_path;
+use crate::recent_writes::{EXCERPT_BYTES, Excerpt, RecentWrites};
 use crate::shared::Shared;
 use crate::{Engine, identity};
 use starling_runtime::fs::{self, FileId};
+use starling_runtime::mutant;
 
 /// Watches the files that a restart needs to find new writes.
 pub(super) struct Watch {
     shared: Arc<Shared>,
     folder: Arc<Path>,
-    manifest_number: Arc<AtomicU64>,
+    log_writes: Arc<RecentWrites>,
+    manifest_writes: Arc<RecentWrites>,
     /// The files that must stay the same, as the first look at each has found them.
-    originals: BTreeMap<PathBuf, FileId>,
+    originals: BTreeMap<Part, FileId>,
+    /// The number of the closed segment that was looked at last.
+    last_closed: u64,
 }
 
-/// What has to be at a path.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Need {
-    /// A copy would do: the engine appends nothing to it.
-    AnyFile,
-    SameFile,
+/// The directory, or one of its files.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Part {
+    Folder,
+    Identity,
+    Segment(u64),
+    Manifest(u64),
+}
+
+/// What a look must find.
+#[derive(Default)]
+struct Need {
+    /// False: a copy would do, since the engine adds nothing to it.
+    same_file: bool,
+    len_min: u64,
+    excerpts: Vec<Excerpt>,
 }
 
 /// What is at a path.
@@ -41,6 +58,18 @@ enum Presence {
     InPlace,
     Missing,
     Replaced,
+    Overwritten,
+}
+
+impl Need {
+    fn original(excerpts: Vec<Excerpt>) -> Self {
+        Self { same_file: true, len_min: 0, excerpts }
+    }
+
+    fn closed_segment(segment: &Segment) -> Self {
+        let excerpts = vec![Excerpt::new(0, SEGMENT_MAGIC)];
+        Self { same_file: false, len_min: segment.bytes, excerpts }
+    }
 }
 
 impl Watch {
@@ -48,23 +77,23 @@ impl Watch {
         Self {
             shared: engine.shared.clone(),
             folder: engine.folder.clone(),
-            manifest_number: engine.manifest_number.clone(),
+            log_writes: engine.log_writes.clone(),
+            manifest_writes: engine.manifest_writes.clone(),
             originals: BTreeMap::new(),
+            last_closed: 0,
         }
     }
 
     /// Watches until the engine closes.
     pub(super) async fn run(mut self) {
         while !self.shared.commits.is_closing() {
-            let needed = self.needed();
-            self.originals.retain(|path, _| needed.contains_key(path));
-            for (path, need) in needed {
-                let found = self.look(&path, need).await;
-                // The engine itself may have closed or removed the file meanwhile.
-                if found.is_ok_and(|found| found != Presence::InPlace)
-                    && self.needed().get(&path) == Some(&need)
-                {
-                    self.refuse_writes_until_back(&path, need).await;
+            let round = self.next_round();
+            self.originals.retain(|part, _| round.contains_key(part));
+            for (part, need) in round {
+                let found = self.look(part, &need).await;
+                // The engine itself may have removed the file meanwhile.
+                if found.is_ok_and(|found| found != Presence::InPlace) && self.is_needed(part) {
+                    self.refuse_writes_until_back(part, &need).await;
                 }
             }
             if !self.shared.commits.is_closing() {
@@ -74,41 +103,73 @@ impl Watch {
         }
     }
 
-    fn needed(&self) -> BTreeMap<PathBuf, Need> {
-        let folder = &self.folder;
-        let mut needed = BTreeMap::from([
-            (folder.to_path_buf(), Need::SameFile),
-            (folder.join(identity::FILE), Need::AnyFile),
+    /// The closed segments take turns, so that a long log does not delay the look at open files.
+    fn next_round(&mut self) -> BTreeMap<Part, Need> {
+        let mut round = BTreeMap::from([
+            (Part::Folder, Need::original(Vec::new())),
+            (Part::Identity, Need { len_min: 1, ..Need::default() }),
         ]);
-        if let number @ 1.. = self.manifest_number.load(Ordering::Acquire) {
-            needed.insert(manifest_path(folder, number), Need::SameFile);
+        if let number @ 1.. = self.manifest_writes.file_number() {
+            let excerpts = self.manifest_writes.begin_look(number);
+            round.insert(Part::Manifest(number), Need::original(excerpts));
         }
-        if let Some((oldest, newest)) = self.shared.commits.with(|log| log.outer_segments()) {
-            needed.insert(segment_path(folder, oldest), Need::AnyFile);
-            needed.insert(segment_path(folder, newest), Need::SameFile);
+        let mut segments = self.shared.commits.with(|log| log.segments().clone());
+        if let Some(open) = segments.pop_back() {
+            let excerpts = self.log_writes.begin_look(open.number);
+            round.insert(Part::Segment(open.number), Need::original(excerpts));
         }
-        needed
+        let next = segments.iter().find(|segment| segment.number > self.last_closed);
+        if let Some(closed) = next.or(segments.front()) {
+            self.last_closed = closed.number;
+            round.insert(Part::Segment(closed.number), Need::closed_segment(closed));
+        }
+        round
+    }
+
+    fn is_needed(&self, part: Part) -> bool {
+        match part {
+            Part::Folder | Part::Identity => true,
+            Part::Segment(number) => {
+                let commits = &self.shared.commits;
+                commits.with(|log| log.segments().iter().any(|segment| segment.number == number))
+            }
+            Part::Manifest(number) => self.manifest_writes.file_number() == number,
+        }
+    }
+
+    fn path(&self, part: Part) -> PathBuf {
+        match part {
+            Part::Folder => self.folder.to_path_buf(),
+            Part::Identity => self.folder.join(identity::FILE),
+            Part::Segment(number) => segment_path(&self.folder, number),
+            Part::Manifest(number) => manifest_path(&self.folder, number),
+        }
     }
 
     /// An error says nothing about the file.
-    async fn look(&mut self, path: &Path, need: Need) -> io::Result<Presence> {
-        let id = match fs::file_id(path).await {
-            Ok(id) => id,
+    async fn look(&mut self, part: Part, need: &Need) -> io::Result<Presence> {
+        let offsets: Vec<u64> = need.excerpts.iter().map(|excerpt| excerpt.offset).collect();
+        let found = match fs::sample(&self.path(part), &offsets, EXCERPT_BYTES).await {
+            Ok(found) => found,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Presence::Missing),
             Err(error) => return Err(error),
         };
-        let is_in_place = match need {
-            Need::AnyFile => true,
-            Need::SameFile => *self.originals.entry(path.to_path_buf()).or_insert(id) == id,
-        };
-        Ok(if is_in_place { Presence::InPlace } else { Presence::Replaced })
+        if need.same_file && *self.originals.entry(part).or_insert(found.id) != found.id {
+            return Ok(Presence::Replaced);
+        }
+        let written = need.excerpts.iter().map(|excerpt| &excerpt.bytes);
+        if found.len < need.len_min || !found.excerpts.iter().eq(written) {
+            return Ok(Presence::Overwritten);
+        }
+        Ok(Presence::InPlace)
     }
 
     /// It does not help if the engine goes on in a new file: that one continues the lost one.
-    async fn refuse_writes_until_back(&mut self, path: &Path, need: Need) {
+    async fn refuse_writes_until_back(&mut self, part: Part, need: &Need) {
+        let path = self.path(part);
         let name = path.display();
-        while !self.shared.commits.is_closing() {
-            match self.look(path, need).await {
+        while !self.shared.commits.is_closing() && !mutant("lost-log-takes-writes") {
+            match self.look(part, need).await {
                 Ok(Presence::InPlace) => return,
                 Ok(Presence::Missing) => self.set_reason(Some(format!(
                     "{name} was removed or moved while the node ran; move it back, or restart the \
@@ -117,6 +178,10 @@ impl Watch {
                 Ok(Presence::Replaced) => self.set_reason(Some(format!(
                     "{name} was replaced while the node ran; move the original back, or restart \
                      the node"
+                ))),
+                Ok(Presence::Overwritten) => self.set_reason(Some(format!(
+                    "{name} was truncated or overwritten while the node ran; export the data if no \
+                     other node has it, and restart the node with an empty data directory"
                 ))),
                 Err(_) => {}
             }

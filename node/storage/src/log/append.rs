@@ -7,12 +7,14 @@ use std::fmt;
 use std::future::Future;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use rand::RngCore;
 
 use super::format::{Batch, Place, SEGMENT_HEADER_BYTES, SegmentHeader, Stamp};
 use super::segment_path;
+use crate::recent_writes::{Excerpt, RecentWrites};
 use starling_domain::causality::NodeId;
 use starling_domain::event;
 use starling_runtime::fs::{self, File, OpenMode};
@@ -80,6 +82,7 @@ pub(crate) struct Log<D> {
     open: Option<OpenSegment>,
     /// Last batch that a later batch or segment on disk proves durable.
     declared: u64,
+    pub(crate) recent_writes: Arc<RecentWrites>,
 }
 
 /// The segment that takes the next batch.
@@ -95,7 +98,14 @@ impl<D: Device> Log<D> {
     pub(crate) fn new(device: D, start: Start) -> Self {
         // The first segment that is created declares everything before it durable.
         let declared = start.durable_through;
-        Self { device, start, nonces: rng::fork("log-nonce"), open: None, declared }
+        Self {
+            device,
+            start,
+            nonces: rng::fork("log-nonce"),
+            open: None,
+            declared,
+            recent_writes: Arc::default(),
+        }
     }
 
     pub(crate) fn durable_through(&self) -> u64 {
@@ -164,8 +174,10 @@ impl<D: Device> Log<D> {
         let end = data.len() as u64;
         let data = fill(data, zeros.min(self.room_to_fill(end)));
         let filled = data.len() as u64;
+        let excerpt = Excerpt::new(0, &data);
         match self.device.create(&path, data.freeze()).await {
             Ok(file) => {
+                self.recent_writes.note(number, excerpt);
                 self.open = Some(OpenSegment { file, nonce, filled });
                 self.start.end = Place { segment: number, offset: end };
                 self.declared = self.start.durable_through;
@@ -205,7 +217,9 @@ impl<D: Device> Log<D> {
         // The device has released the data, so this usually takes the memory back without a copy.
         batch.buffer = data.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
         batch.buffer.truncate(bytes);
-        if !mutant("failed-sync-is-ignored") {
+        if written.is_ok() {
+            self.recent_writes.note(self.start.end.segment, Excerpt::new(at, &batch.buffer));
+        } else if !mutant("failed-sync-is-ignored") {
             written?;
         }
         self.start.end.offset = end;

@@ -10,7 +10,7 @@ pub(crate) const SEGMENT_HEADER_BYTES: usize = 72;
 pub(crate) const BATCH_HEADER_BYTES: usize = 44;
 pub(crate) const SEGMENT_VERSION: u32 = 1;
 
-const SEGMENT_MAGIC: &[u8; 8] = b"\xffSTARLOG";
+pub(crate) const SEGMENT_MAGIC: &[u8; 8] = b"\xffSTARLOG";
 pub(crate) const BATCH_MAGIC: [u8; 4] = [0xff, 0xba, 0x7c, 0x81];
 
 /// A position in the log: a segment and an offset in it.

@@ -87,7 +87,6 @@ pub(super) mod read;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::BytesMut;
 use rand::RngCore;
@@ -95,6 +94,7 @@ use rand::RngCore;
 use self::edit::{Change, State};
 use self::format::{Header, encode_edit};
 use super::log::append::Device;
+use super::recent_writes::{Excerpt, RecentWrites};
 use starling_domain::causality::NodeId;
 use starling_domain::event;
 use starling_runtime::fs::{self, File};
@@ -125,7 +125,8 @@ pub(super) struct Manifest<D> {
     nonces: Rng,
     state: State,
     next_number: u64,
-    file_number: Arc<AtomicU64>,
+    /// It knows of a new file before the older one is removed.
+    pub(super) recent_writes: Arc<RecentWrites>,
     /// `None` before the first commit and after a failure: the next commit creates a file.
     open: Option<Open>,
     /// Files that no longer count once the next file was created.
@@ -135,6 +136,7 @@ pub(super) struct Manifest<D> {
 /// The file that takes the next edit.
 #[derive(Debug)]
 struct Open {
+    number: u64,
     path: PathBuf,
     file: File,
     nonce: u64,
@@ -164,16 +166,10 @@ impl<D: Device> Manifest<D> {
             nonces: rng::fork("manifest-nonce"),
             state: found.state.unwrap_or_default(),
             next_number: found.next_number,
-            file_number: Arc::default(),
+            recent_writes: Arc::default(),
             open: None,
             void: found.void,
         }
-    }
-
-    /// The number of the newest file that this process has created, or 0. It changes before the
-    /// older file is removed.
-    pub(super) fn file_number(&self) -> Arc<AtomicU64> {
-        self.file_number.clone()
     }
 
     /// The sum of all edits.
@@ -243,11 +239,13 @@ impl<D: Device> Manifest<D> {
         let mut data = BytesMut::new();
         encode_edit(open.last + 1, open.nonce, changes, &mut data);
         let bytes = data.len() as u64;
+        let excerpt = Excerpt::new(open.bytes, &data);
         event::EditBegun { bytes, edit: open.last + 1 }.note();
         if let Err(error) = self.device.append(&open.file, open.bytes, data.freeze()).await {
             self.void.push(open.path);
             return Err(error);
         }
+        self.recent_writes.note(open.number, excerpt);
         open.last += 1;
         open.bytes += bytes;
         open.marked = changes.is_empty();
@@ -265,11 +263,21 @@ impl<D: Device> Manifest<D> {
         encode_edit(1, nonce, &state.changes(), &mut data);
         let bytes = data.len() as u64;
         let path = manifest_path(&self.folder, number);
+        let excerpt = Excerpt::new(0, &data);
         match self.device.create(&path, data.freeze()).await {
             Ok(file) => {
                 let initial_bytes = bytes;
-                let open = Open { path, file, nonce, last: 1, bytes, initial_bytes, marked: false };
-                self.file_number.store(number, Ordering::Release);
+                let open = Open {
+                    number,
+                    path,
+                    file,
+                    nonce,
+                    last: 1,
+                    bytes,
+                    initial_bytes,
+                    marked: false,
+                };
+                self.recent_writes.note(number, excerpt);
                 event::ManifestCreated { manifest: number }.note();
                 if state.unverified_ranges.ranges().is_empty() {
                     self.open = Some(open);

@@ -7,7 +7,6 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use tokio::sync::{Mutex, MutexGuard};
@@ -17,6 +16,7 @@ use crate::log::append::Device;
 use crate::manifest::Manifest;
 use crate::manifest::edit::{Change, TableMeta};
 use crate::quarantine::Quarantine;
+use crate::recent_writes::RecentWrites;
 use crate::shared::Shared;
 use crate::table::{BlockCache, Origin, Properties, Table, TableError, TableId, table_path};
 use crate::verified::ranges::UnverifiedRanges;
@@ -48,8 +48,7 @@ pub(crate) struct Edit<'a> {
 pub(crate) struct Store<D> {
     pub(crate) shared: Arc<Shared>,
     pub(crate) quarantine: Arc<Quarantine>,
-    /// See [`Manifest::file_number`].
-    pub(crate) manifest_number: Arc<AtomicU64>,
+    pub(crate) manifest_writes: Arc<RecentWrites>,
     place: Place,
     manifest: Mutex<Manifest<D>>,
 }
@@ -119,7 +118,7 @@ impl<D: Device> Store<D> {
         Self {
             shared,
             quarantine: Arc::new(quarantine),
-            manifest_number: manifest.file_number(),
+            manifest_writes: manifest.recent_writes.clone(),
             place,
             manifest: Mutex::new(manifest),
         }

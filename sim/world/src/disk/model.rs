@@ -170,6 +170,17 @@ impl Disk {
         Ok(self.file_mut(id)?.read(offset, len))
     }
 
+    /// Reads the file at `path` without a handle, and without the device's faults.
+    pub(crate) fn read_cached(
+        &mut self,
+        path: &Path,
+        offset: u64,
+        len: usize,
+    ) -> io::Result<Bytes> {
+        let id = self.walk(path)?;
+        Ok(self.file_mut(id)?.read(offset, len))
+    }
+
     /// True if this read needs no access to the device.
     pub fn is_in_memory(&self, handle: HandleId, offset: u64, len: usize) -> bool {
         self.handles.get(&handle).is_none_or(|handle| match &self.inode(handle.inode).body {
