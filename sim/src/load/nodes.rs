@@ -71,7 +71,12 @@ impl LoadedNodes {
         config.anti_entropy.period_ms = 10_000;
         config.limits.peer_queue_bytes = BUFFER_BYTES as usize;
         config.limits.peer_requests = 128;
-        config.hints.bytes_max = 8 * BUFFER_BYTES;
+        // Beside a dead node, a write with `w=3` fails by design once hints are full. Such a run
+        // would be no measure for the sick one.
+        let has_dead_node = matches!(self.plan.experiment, Experiment::Sickness { .. });
+        if self.plan.load.w < 3 || !has_dead_node {
+            config.hints.bytes_max = 8 * BUFFER_BYTES;
+        }
         config.storage.memtable_bytes = BUFFER_BYTES;
         config.storage.table_bytes = BUFFER_BYTES;
         config.storage.segment_bytes = BUFFER_BYTES;
