@@ -16,6 +16,9 @@ const LOAD_ACCEPTED: Check = Check::liveness(7, "load-accepted");
 /// they have if it is dead.
 const NO_WORSE_THAN_DEAD: Check = Check::liveness(7, "sick-no-worse-than-dead");
 
+/// A node whose logs are lost takes no more writes, since a restart would not find them.
+const NO_WRITE_TO_LOST_LOG: Check = Check::safety(11, "no-write-to-lost-log");
+
 /// How far the mean of the third minute may be above that of the second. A backlog that has grown
 /// evenly since the start is 67 % above it.
 const GROWTH_PERCENT_MAX: u64 = 30;
@@ -70,6 +73,12 @@ pub(super) fn check_sickness(
     }
 }
 
+/// `what` names the sick node and how it lost its logs.
+pub(super) fn check_lost_logs(what: &str, sick: &Measurements, report: &mut Report) {
+    let why = format!("{what}, but takes {} writes after it must have noticed", sick.late_records);
+    record(report, NO_WRITE_TO_LOST_LOG, sick.late_records == 0, &why);
+}
+
 fn check_accepted(when: &str, measured: &Measurements, report: &mut Report) {
     for (node, tally) in &measured.requests {
         let all = tally.succeeded + tally.failed;
@@ -84,7 +93,7 @@ fn record(report: &mut Report, check: Check, holds: bool, why: &str) {
     if holds {
         return;
     }
-    report.verdict = Verdict::Liveness;
+    report.verdict = if check.is_liveness { Verdict::Liveness } else { Verdict::Safety };
     report.violated.insert(check.point, oracle::name(check.point).to_owned());
     if !report.explanation.is_empty() {
         report.explanation.push('\n');

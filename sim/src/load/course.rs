@@ -12,11 +12,11 @@ use starling_world::{disk, machine, rare, task, time};
 
 use super::clients::{LoadClient, RequestTally, Traffic};
 use super::lock;
-use super::nodes::{Backlogs, LoadedNodes, SAMPLE_EVERY};
+use super::nodes::{Backlogs, FOLDER, LoadedNodes, SAMPLE_EVERY};
 use crate::dice::Dice;
 use crate::events;
 use crate::machine::{ClientNo, NodeNo};
-use crate::plan::load::{Load, Setback, Sickness};
+use crate::plan::load::{Load, Loss, Setback, Sickness};
 
 /// The time for which the load runs on a healthy cluster first.
 const WARM_UP: Duration = Duration::from_secs(2);
@@ -45,6 +45,8 @@ pub(super) struct Measurements {
     pub(super) requests: BTreeMap<NodeNo, RequestTally>,
     /// The samples of the second and the third minute.
     pub(super) backlogs: BTreeMap<NodeNo, Vec<Backlogs>>,
+    /// The records that the sick node has logged in the last period.
+    pub(super) late_records: u64,
 }
 
 /// Takes the cluster through one course.
@@ -53,7 +55,7 @@ pub(super) struct Experimenter {
     cluster: Arc<Cluster>,
     course: Course,
     traffic: Arc<Mutex<Traffic>>,
-    backlogs: BTreeMap<NodeNo, Vec<Backlogs>>,
+    measured: Measurements,
 }
 
 impl Experimenter {
@@ -70,7 +72,7 @@ impl Experimenter {
         }
         let traffic = Traffic { load: nodes.plan.load, tallies: BTreeMap::new() };
         let traffic = Arc::new(Mutex::new(traffic));
-        Self { nodes, cluster, course, traffic, backlogs: BTreeMap::new() }
+        Self { nodes, cluster, course, traffic, measured: Measurements::default() }
     }
 
     async fn set_back(&self, setback: Setback) {
@@ -97,15 +99,19 @@ impl Experimenter {
             time::sleep(SAMPLE_EVERY).await;
             for (node, sample) in lock(&self.nodes.backlogs).iter() {
                 let disk_bytes = disk::used(self.cluster.node_machine(*node));
-                self.backlogs.entry(*node).or_default().push(Backlogs { disk_bytes, ..*sample });
+                let samples = self.measured.backlogs.entry(*node).or_default();
+                samples.push(Backlogs { disk_bytes, ..*sample });
             }
         }
     }
 
-    async fn count_once_noticed(&self) {
+    async fn count_once_noticed(&mut self, victim: NodeNo) {
         time::sleep(NOTICED_WITHIN).await;
         lock(&self.traffic).tallies.clear();
+        let records_before = lock(&self.nodes.records)[&victim];
         time::sleep(COUNTED_FOR).await;
+        self.measured.late_records =
+            lock(&self.nodes.records)[&victim].saturating_sub(records_before);
     }
 
     fn make_sick(&self, node: NodeNo, sickness: Sickness) {
@@ -127,6 +133,7 @@ impl Experimenter {
                 let period = Duration::from_millis(period_ms);
                 task::spawn(throttle(sick, period * percent as u32 / 100, period));
             }
+            Sickness::LostLogs { how } => lose_logs(sick, how).expect("the files are there"),
         }
     }
 
@@ -170,11 +177,11 @@ impl Workload for Experimenter {
             }
             Course::Dead(node) => {
                 self.cluster.hold_down(node, Death::Kill);
-                self.count_once_noticed().await;
+                self.count_once_noticed(node).await;
             }
             Course::Sick(node, sickness) => {
                 self.make_sick(node, sickness);
-                self.count_once_noticed().await;
+                self.count_once_noticed(node).await;
             }
         }
     }
@@ -184,8 +191,26 @@ impl Workload for Experimenter {
     }
 
     fn evidence(self) -> Measurements {
-        Measurements { requests: lock(&self.traffic).tallies.clone(), backlogs: self.backlogs }
+        Measurements { requests: lock(&self.traffic).tallies.clone(), ..self.measured }
     }
+}
+
+/// Does `how` to each file `*.log` in the data directory.
+fn lose_logs(sick: MachineId, how: Loss) -> std::io::Result<()> {
+    for file in disk::dump(sick, FOLDER) {
+        if file.path.extension().is_none_or(|extension| extension != "log") {
+            continue;
+        }
+        match how {
+            Loss::Removed => disk::lose(sick, &file.path)?,
+            Loss::ReplacedByCopy => {
+                disk::lose(sick, &file.path)?;
+                disk::edit(sick, |disk| disk.install(&file.path, Some(&file.content)))?;
+            }
+            Loss::Truncated => disk::cut(sick, &file.path, 0)?,
+        }
+    }
+    Ok(())
 }
 
 /// Lets the process of `sick` run only for `quota` of each `period`.

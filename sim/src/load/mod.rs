@@ -20,7 +20,7 @@ use starling_harness::subject::Keeping;
 use self::course::{Course, Experimenter, Measurements};
 use self::nodes::LoadedNodes;
 use crate::mutants;
-use crate::plan::load::{Experiment, LoadPlan};
+use crate::plan::load::{Experiment, LoadPlan, Sickness};
 
 /// Runs `plan`. Also returns the trace, if `keeping` asks for it.
 pub(crate) fn run(plan: &LoadPlan, keeping: Keeping) -> (Report, Vec<String>) {
@@ -41,6 +41,9 @@ pub(crate) fn run(plan: &LoadPlan, keeping: Keeping) -> (Report, Vec<String>) {
             if sick.report.verdict == Verdict::Ok {
                 let what = format!("{node} {sickness}");
                 checks::check_sickness(&what, &dead.measured, &sick.measured, &mut sick.report);
+                if matches!(sickness, Sickness::LostLogs { .. }) {
+                    checks::check_lost_logs(&what, &sick.measured, &mut sick.report);
+                }
             }
             (sick.report, sick.lines)
         }

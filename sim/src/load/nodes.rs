@@ -21,6 +21,8 @@ use crate::run::default_config;
 
 pub(super) const BUCKET: &str = "load";
 
+pub(super) const FOLDER: &str = "/data";
+
 /// The longest request. Tombstones wait for 10 s more than this.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -45,11 +47,13 @@ pub(super) struct LoadedNodes {
     pub(super) plan: LoadPlan,
     /// The latest sample of each node, without its disk.
     pub(super) backlogs: Arc<Mutex<BTreeMap<NodeNo, Backlogs>>>,
+    /// The records that each node had logged at its latest sample.
+    pub(super) records: Arc<Mutex<BTreeMap<NodeNo, u64>>>,
 }
 
 impl LoadedNodes {
     pub(super) fn new(plan: LoadPlan) -> Self {
-        Self { plan, backlogs: Arc::default() }
+        Self { plan, backlogs: Arc::default(), records: Arc::default() }
     }
 
     fn member(&self, node: NodeNo) -> Member {
@@ -64,7 +68,7 @@ impl LoadedNodes {
     fn config(&self, node: NodeNo) -> Config {
         let members = (1..=self.plan.proxy().0).map(|number| self.member(NodeNo(number)));
         let mut config = default_config("load", node, members.collect());
-        config.data = "/data".into();
+        config.data = FOLDER.into();
         config.ring.partitions = 16;
         config.timeouts.request_ms = REQUEST_TIMEOUT.as_millis() as u64;
         config.timeouts.request_max_ms = config.timeouts.request_ms;
@@ -96,6 +100,7 @@ impl LoadedNodes {
 impl Servers for LoadedNodes {
     fn process(&self, number: NodeNo) -> BoxFuture<'static, String> {
         let (config, backlogs) = (self.config(number), self.backlogs.clone());
+        let records = self.records.clone();
         let is_sampled = matches!(self.plan.experiment, Experiment::Backlog { .. });
         Box::pin(async move {
             let node = match Node::start(config).await {
@@ -103,6 +108,7 @@ impl Servers for LoadedNodes {
                 Err(error) => return format!("it cannot start: {error}"),
             };
             loop {
+                lock(&records).insert(number, node.storage().stats().records);
                 if is_sampled {
                     let sample = read_backlogs(&node).await.expect("no read of a disk fails");
                     lock(&backlogs).insert(number, sample);

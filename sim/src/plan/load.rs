@@ -83,7 +83,7 @@ pub(crate) enum Setback {
     },
 }
 
-/// How a node is slow.
+/// How a node that still runs is impaired: a gray failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum Sickness {
@@ -105,6 +105,19 @@ pub(crate) enum Sickness {
         percent: u64,
         period_ms: u64,
     },
+    /// Another program takes the commit log and the manifest for ordinary log files.
+    LostLogs {
+        how: Loss,
+    },
+}
+
+/// What another program does to a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Loss {
+    Removed,
+    ReplacedByCopy,
+    Truncated,
 }
 
 impl LoadPlan {
@@ -137,6 +150,9 @@ impl LoadPlan {
             Sickness::SlowCpu {
                 percent: die.magnitude(1, 30),
                 period_ms: die.magnitude(20, 1_000),
+            },
+            Sickness::LostLogs {
+                how: die.pick(&[Loss::Removed, Loss::ReplacedByCopy, Loss::Truncated]),
             },
         ];
         let node = plan.draw_node(&mut die);
@@ -224,7 +240,7 @@ impl Sickness {
     fn check(self) -> Result<(), String> {
         match self {
             Self::SlowDisk { factor } => check_range("factor", factor, 1..=1_000_000),
-            Self::HungDisk => Ok(()),
+            Self::HungDisk | Self::LostLogs { .. } => Ok(()),
             Self::SlowLinks { extra_ms } => check_range("extra_ms", extra_ms, 0..=60_000),
             Self::NarrowLinks { bytes_per_s } => {
                 check_range("bytes_per_s", bytes_per_s, 100..=1 << 30)
@@ -251,6 +267,11 @@ impl fmt::Display for Sickness {
             Self::SlowCpu { percent, period_ms } => {
                 write!(f, "runs for {percent} % of every {period_ms} ms")
             }
+            Self::LostLogs { how: Loss::Removed } => write!(f, "has had its logs removed"),
+            Self::LostLogs { how: Loss::ReplacedByCopy } => {
+                write!(f, "has had its logs replaced by copies")
+            }
+            Self::LostLogs { how: Loss::Truncated } => write!(f, "has had its logs truncated"),
         }
     }
 }
