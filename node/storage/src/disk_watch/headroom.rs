@@ -61,6 +61,7 @@ pub(crate) struct Headroom {
 struct Account {
     free: u64,
     working: u64,
+    /// What it takes to flush the open memtable.
     memtable: u64,
     margin: u64,
     /// True while live values are refused.
@@ -234,12 +235,15 @@ fn update(shared: &Shared, space: fs::Space) -> Account {
     let level0: u64 =
         view.version.levels.iter().take(1).flatten().map(|live| live.meta.bytes).sum();
     let one_part = stats.table_bytes.saturating_sub(level0).min(shared.options.table_bytes);
+    // A flush ends only once the log has taken another batch, with the zeros behind that.
+    let zeros = shared.options.segment_bytes.min(shared.options.prefill_bytes as u64);
+    let flush = stats.memtable_bytes + zeros;
     let mut account = shared.headroom.account();
     // What earlier processes have left is unknown, so it is worth one compaction.
     let account = account.get_or_insert(Account { logged: u64::MAX, ..Account::default() });
     account.free = space.free.saturating_sub(stats.pending_bytes);
-    account.working = stats.memtable_bytes + stats.hint_bytes + level0 + one_part;
-    account.memtable = stats.memtable_bytes.saturating_sub(view.sealed_bytes());
+    account.working = flush + stats.hint_bytes + level0 + one_part;
+    account.memtable = flush.saturating_sub(view.sealed_bytes());
     account.margin = (space.size / 16).min(MARGIN_BYTES_MAX);
     account.is_low = account.free < account.needed(Growth::LiveValue);
     shared.headroom.is_tight.store(account.spare() < AMPLE_BYTES, Ordering::Relaxed);
