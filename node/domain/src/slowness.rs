@@ -1,11 +1,12 @@
 //! Tells a slow node from the others, so that requests can go around it.
 //!
-//! There are three kinds of evidence:
+//! There are four kinds of evidence:
 //!
 //! | evidence | shows | costs |
 //! |---|---|---|
 //! | [`DiskState`], in each pong | a disk that hangs, is slow or is nearly full | nothing |
 //! | [`RoundTrips`] of pings | a slow link or processor | nothing |
+//! | [`lag_of_most`] links, in each pong | slow links to other nodes | nothing |
 //! | [`Latency`] of calls | all else, even if only load shows it | a slow request now and then |
 //!
 //! As with Cassandra's dynamic snitch, the usual order of nodes holds until one is worse than the
@@ -90,6 +91,13 @@ impl RoundTrips {
 /// True if the `lag` of a node's pings or syncs stands out from the `best` of other nodes.
 pub fn stands_out(lag: Duration, best: impl FnOnce() -> Option<Duration>) -> bool {
     lag > LAG_NOISE && best().is_some_and(|best| lag > 3 * best + LAG_NOISE)
+}
+
+/// The lag that more than half of a node's links have. Zero if that is only noise.
+pub fn lag_of_most(mut lags: Vec<Duration>) -> Duration {
+    lags.sort_unstable();
+    let median = lags.get(lags.len().saturating_sub(1) / 2).copied();
+    median.filter(|lag| *lag > LAG_NOISE).unwrap_or_default()
 }
 
 /// How long one peer takes for one kind of call.
@@ -205,6 +213,13 @@ mod tests {
         assert!(!lags(&[50, 50, 50], 0), "it is far away");
         assert!(!lags(&[1, 900, 1], 0));
         assert!(!lags(&[1, 50, 50, 1, 1, 1, 1, 1], 0));
+    }
+
+    #[test]
+    fn slow_peers_do_not_make_a_node_lag_while_it_has_a_quick_majority() {
+        let lag = |lags_ms: &[u32]| lag_of_most(lags_ms.iter().map(|ms| *ms * MS).collect());
+        assert_eq!([lag(&[]), lag(&[90, 0]), lag(&[90, 4, 80, 5])], [Duration::ZERO; 3]);
+        assert_eq!([lag(&[90, 70]), lag(&[90, 0, 80, 70])], [70 * MS; 2]);
     }
 
     #[test]

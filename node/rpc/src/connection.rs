@@ -237,7 +237,9 @@ impl Connection {
             let pong = if number == PING {
                 let handler = &self.server.handler;
                 let disk = handler.disk_state().word();
-                super::clock::pong(&self.peer, [handler.highest_stamp_ms(), handler.floor(), disk])
+                let lag_us = handler.onward_lag().as_micros() as u64;
+                let numbers = [handler.highest_stamp_ms(), handler.floor(), disk, lag_us];
+                super::clock::pong(&self.peer, numbers)
             } else {
                 Reply::Pong
             };

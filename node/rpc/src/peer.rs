@@ -109,6 +109,12 @@ impl Peer {
         Duration::from_micros(self.shared.lag_us.load(Ordering::Relaxed))
     }
 
+    /// By how much most of its own links lag, as its last pong told. Costs one load.
+    #[doc(hidden)]
+    pub fn onward_lag(&self) -> Duration {
+        Duration::from_micros(self.shared.onward_lag_us.load(Ordering::Relaxed))
+    }
+
     /// The shortest round-trip time so far; zero before the first pong.
     #[doc(hidden)]
     pub fn least_rtt(&self) -> Duration {
@@ -322,6 +328,8 @@ pub(super) struct Shared {
     pub(super) idle: AtomicBool,
     /// See [`Peer::lag`].
     pub(super) lag_us: AtomicU64,
+    /// See [`Peer::onward_lag`].
+    pub(super) onward_lag_us: AtomicU64,
     /// See [`Peer::disk`].
     pub(super) disk: AtomicU64,
     pub(super) channel: Mutex<Channel>,
@@ -405,6 +413,7 @@ impl Shared {
             usable: AtomicBool::new(false),
             idle: AtomicBool::new(idle),
             lag_us: AtomicU64::new(0),
+            onward_lag_us: AtomicU64::new(0),
             disk: AtomicU64::new(0),
             channel: Mutex::new(channel),
             has_frames: Notify::new(),

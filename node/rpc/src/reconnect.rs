@@ -288,6 +288,7 @@ impl Shared {
         channel.signs_of_life = Some(signs_of_life);
         channel.info = Some(info);
         self.disk.store(0, Ordering::Relaxed);
+        self.onward_lag_us.store(0, Ordering::Relaxed);
         channel.last_used = now;
         channel.counters.connects += 1;
         self.enter(&mut channel, PeerState::Usable, now);
@@ -305,14 +306,15 @@ impl Shared {
     }
 
     /// Notes the numbers that have come with a pong, if any.
-    pub(super) fn on_clock(&self, told: Option<[u64; 4]>) {
+    pub(super) fn on_clock(&self, told: Option<[u64; 5]>) {
         let channel = &mut *lock(&self.channel);
         channel.clock.is_withheld = told.is_none();
-        if let Some(([wall_ms, stamp_ms, floor, disk], signs)) =
+        if let Some(([wall_ms, stamp_ms, floor, disk, onward_lag_us], signs)) =
             told.zip(channel.signs_of_life.as_ref())
         {
             channel.clock.note(&self.name, wall_ms, signs.clock_asked);
             self.disk.store(disk, Ordering::Relaxed);
+            self.onward_lag_us.store(onward_lag_us, Ordering::Relaxed);
             channel.clock.highest_stamp_ms = stamp_ms;
             channel.clock.floor = Some((floor, signs.clock_asked));
         }

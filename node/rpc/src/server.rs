@@ -84,6 +84,12 @@ pub trait Handler: Send + Sync + 'static {
         DiskState::default()
     }
 
+    /// By how much most links from this node to storage nodes lag. Each pong tells it.
+    #[doc(hidden)]
+    fn onward_lag(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// True if the cluster has a member of this name. Other callers are refused.
     fn is_member(&self, name: &str) -> bool {
         !name.is_empty()

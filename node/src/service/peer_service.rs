@@ -1,6 +1,7 @@
 //! Answers the requests of other nodes: stores, reads and coordinates for them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::sync::Semaphore;
@@ -173,6 +174,14 @@ impl Handler for PeerService {
 
     fn disk_state(&self) -> DiskState {
         self.replica.engine().disk_state()
+    }
+
+    fn onward_lag(&self) -> Duration {
+        // Only the choice of a proposer needs it.
+        if !self.replica.has_registers() {
+            return Duration::ZERO;
+        }
+        self.coordinator.cluster().view().onward_lag()
     }
 
     fn is_member(&self, name: &str) -> bool {

@@ -116,35 +116,30 @@ impl Experimenter {
 
     fn make_sick(&self, node: NodeNo, sickness: Sickness) {
         let sick = self.cluster.node_machine(node);
+        let mut peers = self.cluster.stage().node_numbers();
+        peers.retain(|peer| *peer != node);
+        if let Sickness::SlowLinks { spares_proxy: true, .. } = sickness {
+            peers.retain(|peer| *peer != self.nodes.plan.proxy());
+        }
+        let peers: Vec<_> = peers.into_iter().map(|peer| self.cluster.node_machine(peer)).collect();
         match sickness {
             Sickness::SlowDisk { factor } => disk::slow(sick, factor as f64),
             Sickness::HungDisk => disk::stall(sick, 2 * (NOTICED_WITHIN + COUNTED_FOR)),
-            Sickness::SlowLinks { extra_ms } => self.change_links(sick, |link| {
+            Sickness::SlowLinks { extra_ms, .. } => change_links(sick, &peers, |link| {
                 link.delay_min += Duration::from_millis(extra_ms);
                 link.delay_max += Duration::from_millis(extra_ms);
             }),
             Sickness::NarrowLinks { bytes_per_s } => {
-                self.change_links(sick, |link| link.bandwidth_bytes_per_s = Some(bytes_per_s));
+                change_links(sick, &peers, |link| link.bandwidth_bytes_per_s = Some(bytes_per_s));
             }
             Sickness::LossyLinks { loss_percent } => {
-                self.change_links(sick, |link| link.loss = loss_percent as f64 / 100.0);
+                change_links(sick, &peers, |link| link.loss = loss_percent as f64 / 100.0);
             }
             Sickness::SlowCpu { percent, period_ms } => {
                 let period = Duration::from_millis(period_ms);
                 task::spawn(throttle(sick, period * percent as u32 / 100, period));
             }
             Sickness::LostLogs { how } => lose_logs(sick, how).expect("the files are there"),
-        }
-    }
-
-    /// Changes the links between `sick` and all other nodes, both ways.
-    fn change_links(&self, sick: MachineId, change: impl Fn(&mut LinkSpec)) {
-        for node in self.cluster.stage().node_numbers() {
-            let other = self.cluster.node_machine(node);
-            if other != sick {
-                link::update(sick, other, &change);
-                link::update(other, sick, &change);
-            }
         }
     }
 }
@@ -192,6 +187,14 @@ impl Workload for Experimenter {
 
     fn evidence(self) -> Measurements {
         Measurements { requests: lock(&self.traffic).tallies.clone(), ..self.measured }
+    }
+}
+
+/// Changes the links between `sick` and `peers`, both ways.
+fn change_links(sick: MachineId, peers: &[MachineId], change: impl Fn(&mut LinkSpec)) {
+    for peer in peers {
+        link::update(sick, *peer, &change);
+        link::update(*peer, sick, &change);
     }
 }
 

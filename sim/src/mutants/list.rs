@@ -556,5 +556,6 @@ pub(super) const LOAD: &[Bug] = &[
     ("fallback-hint-blocks-its-partition", "a hint for a full node holds up all keys beside it"),
     ("rewrites-take-the-working-space", "promises and renewals take the room of compaction"),
     ("lost-log-takes-writes", "a node goes on to ack writes after its log was removed"),
+    ("lagging-proposer-keeps-its-keys", "a proxy ignores a proposer's slow links to its replicas"),
     ("slow-node-keeps-its-place", "reads and forwarded writes go to a slow node as to any other"),
 ];

@@ -93,6 +93,9 @@ pub(crate) enum Sickness {
     HungDisk,
     SlowLinks {
         extra_ms: u64,
+        /// True if the link to the proxy stays quick, so that its own pings show nothing.
+        #[serde(default)]
+        spares_proxy: bool,
     },
     NarrowLinks {
         bytes_per_s: u64,
@@ -144,7 +147,7 @@ impl LoadPlan {
         let sicknesses = [
             Sickness::SlowDisk { factor: die.magnitude(20, 10_000) },
             Sickness::HungDisk,
-            Sickness::SlowLinks { extra_ms: die.magnitude(5, 1_000) },
+            Sickness::SlowLinks { extra_ms: die.magnitude(5, 1_000), spares_proxy: die.chance(50) },
             Sickness::NarrowLinks { bytes_per_s: die.magnitude(4 << 10, 128 << 10) },
             Sickness::LossyLinks { loss_percent: die.magnitude(2, 40) },
             Sickness::SlowCpu {
@@ -241,7 +244,7 @@ impl Sickness {
         match self {
             Self::SlowDisk { factor } => check_range("factor", factor, 1..=1_000_000),
             Self::HungDisk | Self::LostLogs { .. } => Ok(()),
-            Self::SlowLinks { extra_ms } => check_range("extra_ms", extra_ms, 0..=60_000),
+            Self::SlowLinks { extra_ms, .. } => check_range("extra_ms", extra_ms, 0..=60_000),
             Self::NarrowLinks { bytes_per_s } => {
                 check_range("bytes_per_s", bytes_per_s, 100..=1 << 30)
             }
@@ -259,7 +262,10 @@ impl fmt::Display for Sickness {
         match self {
             Self::SlowDisk { factor } => write!(f, "has a disk that is {factor} times slower"),
             Self::HungDisk => write!(f, "has a disk that hangs"),
-            Self::SlowLinks { extra_ms } => write!(f, "has links that take {extra_ms} ms longer"),
+            Self::SlowLinks { extra_ms, spares_proxy } => {
+                let links = if *spares_proxy { "links to storage nodes" } else { "links" };
+                write!(f, "has {links} that take {extra_ms} ms longer")
+            }
             Self::NarrowLinks { bytes_per_s } => {
                 write!(f, "has links that carry {bytes_per_s} bytes a second")
             }

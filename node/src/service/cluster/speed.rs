@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::view::{Link, View};
 use crate::domain::ring::NodeIndex;
-use crate::domain::slowness::{Latency, stands_out};
+use crate::domain::slowness::{Latency, lag_of_most, stands_out};
 use crate::rpc::Peer;
 use crate::runtime::mutant;
 use crate::runtime::time::{self, Instant};
@@ -102,6 +102,18 @@ impl View {
         self.stands_out_by(node, Peer::lag)
     }
 
+    /// True if `node` says that most of its links have become slow, unlike others. The link to this
+    /// node need not be one of them.
+    pub(in crate::service) fn lags_onward(&self, node: NodeIndex) -> bool {
+        self.stands_out_by(node, Peer::onward_lag) && !mutant("lagging-proposer-keeps-its-keys")
+    }
+
+    /// By how much most links to the storage nodes of this datacenter lag.
+    pub(in crate::service) fn onward_lag(&self) -> Duration {
+        let peers = self.me().into_iter().flat_map(|me| self.storage_peers_near(me));
+        lag_of_most(peers.map(Peer::lag).collect())
+    }
+
     /// True if `node` is likely to ack a copy or a hint much later than others.
     pub(in crate::service) fn acks_slowly(&self, node: NodeIndex) -> bool {
         self.has_stalled_disk(node)
@@ -112,13 +124,15 @@ impl View {
     /// Compares `node` with the other storage nodes of its datacenter.
     fn stands_out_by(&self, node: NodeIndex, measure: fn(&Peer) -> Duration) -> bool {
         let Some(peer) = self.peer(node) else { return false };
-        stands_out(measure(peer), || {
-            let datacenter = &self.ring.member(node).datacenter;
-            let members = self.ring.members().iter().zip(&self.links);
-            let alike =
-                members.filter(|(other, _)| other.vnodes > 0 && other.datacenter == *datacenter);
-            let peers = alike.filter_map(|(_, link)| link.peer.as_ref());
-            peers.filter(|other| other.is_usable()).map(measure).min()
-        })
+        stands_out(measure(peer), || self.storage_peers_near(node).map(measure).min())
+    }
+
+    /// The connected storage nodes in the datacenter of `node`.
+    fn storage_peers_near(&self, node: NodeIndex) -> impl Iterator<Item = &Peer> {
+        let datacenter = &self.ring.member(node).datacenter;
+        let members = self.ring.members().iter().zip(&self.links);
+        let alike =
+            members.filter(move |(other, _)| other.vnodes > 0 && other.datacenter == *datacenter);
+        alike.filter_map(|(_, link)| link.peer.as_ref()).filter(|other| other.is_usable())
     }
 }

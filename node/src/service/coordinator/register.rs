@@ -218,7 +218,8 @@ impl Coordinator {
         let slow = lock(&self.proposing.slow);
         let responds = |node: &NodeIndex| {
             // Only evidence that competing proposers cannot cause: they make each other slow.
-            let is_sick = view.has_stalled_disk(*node) || view.lags(*node);
+            let is_sick =
+                view.has_stalled_disk(*node) || view.lags(*node) || view.lags_onward(*node);
             view.is_live(*node) && !is_sick && slow.get(node).is_none_or(|until| *until <= now)
         };
         let is_rival = rare::path(event::RareRivalProposer::NAME) || mutant("all-nodes-propose");
