@@ -2,9 +2,9 @@
 //!
 //! That response is a [`Reply::Report`] of four numbers of eight bytes: the clock, the highest
 //! timestamp that the peer has in a last-write-wins bucket, the floor of its registers, and the
-//! state of its disk. A fifth is by how many microseconds most of its links lag, if they do. Earlier
-//! releases send and read fewer. Callers from [`FormatLevel::CATALOG`] on take any reply for a pong.
-//! Earlier ones get a plain pong.
+//! state of its disk. A fifth is by how many microseconds most of its links lag, if they do.
+//! Earlier releases send and read fewer. Callers from [`FormatLevel::CATALOG`] on take any reply
+//! for a pong. Earlier ones get a plain pong.
 
 use super::identity::PeerInfo;
 use super::message::Reply;

@@ -1,9 +1,9 @@
 //! Remembers where the log or the manifest was last written, so that a watcher can read it back.
 //!
 //! If another program truncates the file or copies an older version over it, the engine goes on at
-//! its own offset. The file then has its usual length, and a hole that ends at the first write after
-//! the change. So three writes are kept: the last one before the watcher's previous look, the first
-//! one since, and the latest. A hole spares all three only if it lies between two looks.
+//! its own offset. The file then has its usual length, and a hole that ends at the first write
+//! after the change. So three writes are kept: the last one before the watcher's previous look, the
+//! first one since, and the latest. A hole spares all three only if it lies between two looks.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
