@@ -79,7 +79,11 @@ pub(super) async fn answer(
 fn plan(app: &App, asked: &Asked) -> Result<Plan, Problem> {
     app.ring.plan_or_object(asked).map_err(|objections| {
         let codes: Vec<&str> = objections.iter().map(|one| one.code.0).collect();
-        problem(&Objection::refusal(&objections)).with("codes", codes)
+        let refusal = problem(&Objection::refusal(&objections)).with("codes", codes);
+        match objections.iter().find_map(|one| one.remedy.as_ref()) {
+            Some(remedy) => refusal.with("remedy", serde_json::json!(remedy)),
+            None => refusal,
+        }
     })
 }
 

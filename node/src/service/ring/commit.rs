@@ -12,7 +12,7 @@ use rand::{Rng as _, RngCore};
 pub use starling_api::change::Asked;
 
 use super::following::is_earlier_release;
-use super::objection::{Code, Objection};
+use super::objection::{Code, Objection, Remedy};
 use super::{ANSWER_WITHIN, RingKeeper};
 use crate::domain::catalog::Catalog;
 use crate::domain::event;
@@ -104,7 +104,7 @@ impl RingKeeper {
         let is_all = refused.is_empty();
         let is_other = |reason: &&Reason| is_all || **reason != Reason::Nothing;
         for reason in reasons.iter().filter(is_other) {
-            refused.push(Code::of(reason).because(advice(&view, asked, reason)));
+            refused.push(objection(&view, asked, reason));
         }
         match planned {
             Ok(record) if refused.is_empty() => {
@@ -509,8 +509,8 @@ impl RingKeeper {
     }
 }
 
-/// The text of `reason`. It advises nothing that needs a node which is away.
-fn advice(view: &crate::service::cluster::View, asked: &Asked, reason: &Reason) -> String {
+/// The objection for `reason`. It advises nothing that needs a node which is away.
+fn objection(view: &crate::service::cluster::View, asked: &Asked, reason: &Reason) -> Objection {
     let is_gone = |name: &&str| asked.remove.iter().chain(&asked.lost).any(|gone| gone == name);
     let away = view.owners().into_iter().filter(|node| !view.is_live(*node));
     let away: Vec<&str> = away.map(|node| view.name(node)).filter(|name| !is_gone(name)).collect();
@@ -519,28 +519,31 @@ fn advice(view: &crate::service::cluster::View, asked: &Asked, reason: &Reason) 
     let present = view.ring().record();
     let has_room = present.resize.is_none() && present.tables.len() < TABLES_MAX;
     let lacks_a_node = is_moving && has_room && !asked.leave.is_empty() && asked.copies.is_none();
+    let code = Code::of(reason);
     if let (Reason::TooFewOwners { owners, copies }, true) = (reason, has_gone) {
-        format!(
+        code.because(format!(
             "{owners} nodes would be left for {copies} copies: start {} more, on any machine, and \
              add --join. You can ask for fewer --copies afterwards",
             copies - owners
-        )
+        ))
     } else if is_moving && !away.is_empty() && !mutant("advice-is-to-wait-for-the-dead") {
-        format!(
+        let text = format!(
             "data of earlier changes cannot move without {0}: start it, or commit --remove {0}",
             away.join(",")
-        )
+        );
+        let nodes = away.into_iter().map(str::to_owned).collect();
+        code.because(text).with(Remedy::Remove { nodes })
     } else if is_moving && has_gone && asked.copies.is_none() {
-        "data of earlier changes still moves, and no node is free to take over: start a new node \
-         and add --join, and leave other changes for later"
-            .to_owned()
+        let text = "data of earlier changes still moves, and no node is free to take over: start a \
+                    new node and add --join, and leave other changes for later";
+        code.because(text.to_owned()).with(Remedy::Join)
     } else if lacks_a_node && !mutant("advice-is-to-wait-for-a-full-disk") {
-        "data of earlier changes still moves, and no node is free to take over: wait until \
-         `starling cluster watch` ends. If a full disk holds it up, make room, or start a new node \
-         and add --join"
-            .to_owned()
+        let text = "data of earlier changes still moves, and no node is free to take over: wait \
+                    until `starling cluster watch` ends. If a full disk holds it up, make room, or \
+                    start a new node and add --join";
+        code.because(text.to_owned()).with(Remedy::Join)
     } else {
-        reason.to_string()
+        code.because(reason.to_string())
     }
 }
 

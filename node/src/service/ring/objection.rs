@@ -8,6 +8,17 @@ pub(crate) struct Objection {
     pub(crate) code: Code,
     /// What is wrong, and what to do.
     text: String,
+    pub(crate) remedy: Option<Remedy>,
+}
+
+/// What lets an earlier change go on, if waiting may not help. It is the text's advice as data.
+#[derive(serde::Serialize)]
+#[serde(tag = "action", rename_all = "kebab-case")]
+pub(crate) enum Remedy {
+    /// Start these nodes, or remove them.
+    Remove { nodes: Vec<String> },
+    /// Let one more node join.
+    Join,
 }
 
 /// The kind of a reason. `docs/operations.md` lists them.
@@ -15,6 +26,10 @@ pub(crate) struct Objection {
 pub(crate) struct Code(pub(crate) &'static str);
 
 impl Objection {
+    pub(super) fn with(self, remedy: Remedy) -> Self {
+        Self { remedy: Some(remedy), ..self }
+    }
+
     /// The released error, which has only the texts.
     pub(crate) fn refusal(all: &[Self]) -> CommitError {
         CommitError::Refused(all.iter().map(|one| one.text.clone()).collect())
@@ -51,6 +66,6 @@ impl Code {
     }
 
     pub(super) fn because(self, text: String) -> Objection {
-        Objection { code: self, text }
+        Objection { code: self, text, remedy: None }
     }
 }
