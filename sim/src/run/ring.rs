@@ -1,6 +1,7 @@
 //! Operators who change the ring while clients use it, and what the harness sees of each ring.
 
-pub(super) mod progress;
+mod progress;
+mod refusal;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -20,6 +21,8 @@ use crate::machine::NodeNo;
 use crate::plan::extras::{Adjustment, ChangeOption};
 use crate::plan::{Plan, RingChange, Scenario};
 
+pub(super) use self::refusal::Refusal;
+use self::refusal::{Code, Remedy};
 use super::cluster::{Cluster, Death};
 use super::encryption::{Caller, client};
 use super::exits::Process;
@@ -32,8 +35,6 @@ const PAUSE: Duration = Duration::from_millis(300);
 /// So often an operator hears that a node is up before it leaves in place of being removed or
 /// given up.
 const UP_MAX: u32 = 60;
-/// Parts of the refusals that say so.
-const IS_UP: [&str; 2] = ["is up: use --leave", "is up: --lost"];
 /// The time in which `--lost` must succeed once its nodes are found down.
 const LOST_WITHIN_NS: u64 = 5_000_000_000;
 /// The longest time of one request of an operator.
@@ -357,7 +358,7 @@ async fn progress_at(cluster: &Cluster, node: NodeNo) -> String {
     });
     match told.await {
         Ok(Ok(progress)) => progress::in_words(&progress),
-        Ok(Err(error)) => progress::refusal(&error),
+        Ok(Err(error)) => error.to_string(),
         Err(_) => "no answer".to_owned(),
     }
 }
@@ -422,11 +423,11 @@ async fn insist(
         match attempt(cluster, *address, &change, least).await {
             Ok(ring) => return ring,
             Err(why) => {
-                refused_up += u32::from(IS_UP.iter().any(|words| why.contains(words)));
+                refused_up += u32::from(why.has(Code::NodeUp));
                 if needs_another_node(&change, &why) {
                     possible_ns = starling_world::now();
                 }
-                *lock(heard) = format!("{address} said: {}", progress::refusal(&why));
+                *lock(heard) = format!("{address} said: {why}");
             }
         }
         let now_ns = starling_world::now();
@@ -446,8 +447,8 @@ async fn insist(
 }
 
 /// True if `refusal` rightly asks for another node: an open ring may need one for each lost one.
-fn needs_another_node(change: &RingChange, refusal: &str) -> bool {
-    change.join.len() < change.lost.len() && refusal.contains("no node is free to take over")
+fn needs_another_node(change: &RingChange, refusal: &Refusal) -> bool {
+    change.join.len() < change.lost.len() && refusal.remedy == Some(Remedy::Join)
 }
 
 /// True if the `lost` nodes are down, and no fault was on another node or a link since `from_ns`.
@@ -465,13 +466,13 @@ async fn attempt(
     address: SocketAddr,
     change: &RingChange,
     least: u64,
-) -> Result<u64, String> {
+) -> Result<u64, Refusal> {
     let plan = &cluster.plan;
     let mut client = client(plan, address);
     let present = ask(&mut client, Request::get("/v1/cluster/change")).await?;
     let ring = present["ring"].as_u64().unwrap_or(0);
     if ring < least {
-        return Err(format!("it has the old ring {ring}"));
+        return Err(Refusal::because(format!("it has the old ring {ring}")));
     }
     let datacenter = change.datacenter.map(|number| format!("d{number}"));
     let copies = match &datacenter {
@@ -484,8 +485,8 @@ async fn attempt(
     let mut is_made =
         has_copies && (options.is_empty() || change.join.len() + change.leaving().count() > 0);
     for node in change.join.iter().chain(change.leaving()) {
-        is_made =
-            is_made && is_owner(&mut client, &present, *node).await? == change.join.contains(node);
+        is_made = is_made
+            && is_owner(&mut client, &present, *node).await == Some(change.join.contains(node));
     }
     // This operator stays until the ring is closed: a node may die while it leaves.
     let stays = plan.lasting_faults().is_some_and(|faulty| change.remove == faulty);
@@ -495,13 +496,17 @@ async fn attempt(
     };
     if is_made && advised.is_empty() {
         if stays && present["open"] != false {
-            return Err("its ring is open".to_owned());
+            return Err(Refusal::because("its ring is open"));
         }
         let again = ask(&mut client, Request::get("/v1/cluster/change")).await?;
-        return if again["ring"] == ring { Ok(ring) } else { Err("its ring changes".to_owned()) };
+        return if again["ring"] == ring {
+            Ok(ring)
+        } else {
+            Err(Refusal::because("its ring changes"))
+        };
     }
     if is_autojoin(plan, change) {
-        return Err("a node with autojoin_s has not joined".to_owned());
+        return Err(Refusal::because("a node with autojoin_s has not joined"));
     }
     let has_full_disk = plan.lasting_faults().is_some_and(|faulty| change.leave == faulty);
     if has_full_disk && !change.join.is_empty() {
@@ -518,7 +523,7 @@ async fn attempt(
     wish["digest"] = plan["digest"].clone();
     let made = ask(&mut client, post("/v1/cluster/commit", &wish)).await?;
     if stays {
-        return Err("its ring is open".to_owned());
+        return Err(Refusal::because("its ring is open"));
     }
     if !change.lost.is_empty() {
         trace::add(
@@ -526,14 +531,16 @@ async fn attempt(
                 .pack(),
         );
     }
-    made["ring"].as_u64().ok_or_else(|| format!("an answer without a ring: {made}"))
+    made["ring"]
+        .as_u64()
+        .ok_or_else(|| Refusal::because(format!("an answer without a ring: {made}")))
 }
 
 /// Empties the disks of the `lost` nodes, since `--lost` is for machines that are gone for good.
 /// Fails if one runs: the cluster may only be unable to reach it.
-fn destroy(cluster: &Cluster, lost: &[NodeNo]) -> Result<(), String> {
+fn destroy(cluster: &Cluster, lost: &[NodeNo]) -> Result<(), Refusal> {
     if let Some(node) = lost.iter().find(|node| machine::is_running(cluster.node_machine(**node))) {
-        return Err(format!("{node} {} is not for machines that run", IS_UP[1]));
+        return Err(Refusal::because(format!("{node} runs, so it is not lost")).with(Code::NodeUp));
     }
     for node in lost.iter().filter(|node| disk::used(cluster.node_machine(**node)) > 0) {
         disk::wipe(cluster.node_machine(*node));
@@ -546,43 +553,43 @@ fn destroy(cluster: &Cluster, lost: &[NodeNo]) -> Result<(), String> {
 /// Asks for a change that needs a closed ring, as an operator would who does not know that a node
 /// is dead. Returns the nodes that the refusal says to remove. If it says to wait, that is the
 /// error.
-async fn advice(client: &mut Caller, copies: u64) -> Result<Vec<String>, String> {
+async fn advice(client: &mut Caller, copies: u64) -> Result<Vec<String>, Refusal> {
     let other = json!({"copies": if copies == 1 { 2 } else { copies - 1 }, "fewer_zones": true});
     let Err(why) = ask(client, post("/v1/cluster/plan", &other)).await else {
         return Ok(Vec::new());
     };
-    match why.split_once("commit --remove ") {
-        Some((_, rest)) => {
-            let names = rest.split(|letter: char| !letter.is_alphanumeric() && letter != ',');
-            Ok(names.take(1).flat_map(|names| names.split(',')).map(str::to_owned).collect())
-        }
-        None if why.contains("still moves") => Err(why),
-        None => Ok(Vec::new()),
+    match why.remedy {
+        Some(Remedy::Remove { nodes }) => Ok(nodes),
+        _ if why.has(Code::DataMoving) => Err(why),
+        _ => Ok(Vec::new()),
     }
 }
 
 /// Asks whether `nodes` can leave without a new node. If the refusal only says to wait, that is the
 /// error.
-async fn heed_refusal(client: &mut Caller, nodes: &[NodeNo]) -> Result<(), String> {
+async fn heed_refusal(client: &mut Caller, nodes: &[NodeNo]) -> Result<(), Refusal> {
     let alone = json!({"leave": nodes, "fewer_zones": true});
     match ask(client, post("/v1/cluster/plan", &alone)).await {
-        Err(why) if why.contains("add --join") => trace::add(events::RingAdviceFollowed.pack()),
-        Err(why) if why.contains("still moves") => return Err(why),
+        Err(why) if why.remedy == Some(Remedy::Join) || why.has(Code::TooFewNodes) => {
+            trace::add(events::RingAdviceFollowed.pack())
+        }
+        Err(why) if why.remedy.is_none() && why.has(Code::DataMoving) => return Err(why),
         Ok(_) | Err(_) => {}
     }
     Ok(())
 }
 
 /// True if `node` is a storage node. Earlier releases list only those in `progress` that have a
-/// partition, so for others a dry run tells.
-async fn is_owner(client: &mut Caller, progress: &Value, node: NodeNo) -> Result<bool, String> {
+/// partition, so for others a dry run tells. `None`: it does not.
+async fn is_owner(client: &mut Caller, progress: &Value, node: NodeNo) -> Option<bool> {
     let mut rows = progress["nodes"].as_array().into_iter().flatten();
     if let Some(row) = rows.find(|row| row["name"] == node.to_string()) {
-        return Ok(row["leaves"] == false);
+        return Some(row["leaves"] == false);
     }
     match ask(client, post("/v1/cluster/plan", &json!({"leave": [node]}))).await {
-        Err(why) if why.contains("plan-refused") => Ok(!why.contains("no node called")),
-        planned => planned.map(|_| true),
+        Ok(_) => Some(true),
+        Err(why) if why.codes.is_empty() => None,
+        Err(why) => Some(!why.has(Code::NotAStorageNode)),
     }
 }
 
@@ -623,14 +630,13 @@ fn wish(change: &RingChange, options: &[ChangeOption]) -> Value {
     wish
 }
 
-async fn ask(client: &mut Caller, request: Request) -> Result<Value, String> {
+async fn ask(client: &mut Caller, request: Request) -> Result<Value, Refusal> {
     let heard = client.send(request, time::now() + ANSWER_WITHIN).await;
-    let response = heard.map_err(|error| error.to_string())?;
-    let text = String::from_utf8_lossy(&response.body).into_owned();
+    let response = heard.map_err(Refusal::because)?;
     if response.status != 200 {
-        return Err(text);
+        return Err(Refusal::read(&response.body));
     }
-    serde_json::from_str(&text).map_err(|error| format!("{error}: {text}"))
+    serde_json::from_slice(&response.body).map_err(Refusal::because)
 }
 
 impl Cluster {
@@ -671,7 +677,7 @@ mod tests {
 
     #[test]
     fn one_new_node_for_each_lost_one_must_be_enough() {
-        let refusal = "data of earlier changes still moves, and no node is free to take over";
+        let refusal = &Refusal::read(br#"{"detail":"","remedy":{"action":"join"}}"#);
         let change = |joins| RingChange {
             join: NodeNo::first(joins).collect(),
             lost: vec![NodeNo(4), NodeNo(5)],
@@ -679,7 +685,7 @@ mod tests {
         };
         assert!(needs_another_node(&change(1), refusal));
         assert!(!needs_another_node(&change(2), refusal));
-        assert!(!needs_another_node(&change(1), "n3 is unavailable"));
+        assert!(!needs_another_node(&change(1), &Refusal::because("no node is free")));
     }
 
     #[test]

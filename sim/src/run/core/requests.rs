@@ -9,7 +9,7 @@ use starling_world::time;
 
 use super::super::cluster::{Cluster, add_machine};
 use super::super::encryption::{Caller, client};
-use super::super::ring::progress;
+use super::super::ring::Refusal;
 use super::super::{budget, registers};
 use super::{
     BUCKET, among, any_unverified, are_near, begin, common_ring, exempt, goes_on,
@@ -169,7 +169,7 @@ impl User<'_> {
                 Ok(response) => {
                     // Each attempt may have left a sibling. A 409 has the context to replace them.
                     request.context = response.context.filter(|_| response.status == 409);
-                    let why = progress::refusal(&String::from_utf8_lossy(&response.body));
+                    let why = Refusal::read(&response.body);
                     format!("{}, {why}", response.status)
                 }
                 Err(error) => error.to_string(),

@@ -32,12 +32,6 @@ pub(super) fn in_words(progress: &Value) -> String {
     }
 }
 
-/// The sentence in an error response, or `text` itself if it is none.
-pub(in crate::run) fn refusal(text: &str) -> String {
-    let problem: Value = serde_json::from_str(text).unwrap_or_default();
-    problem["detail"].as_str().unwrap_or(text).to_owned()
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;

@@ -1,0 +1,61 @@
+//! Why a request of an operator came to nothing. Only its codes decide what the operator does next.
+
+use std::fmt;
+
+use serde::Deserialize;
+
+/// The codes of `node/docs/operations.md#refusals` that an operator acts on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Code {
+    DataMoving,
+    NodeUp,
+    NotAStorageNode,
+    TooFewNodes,
+    #[serde(other)]
+    Other,
+}
+
+/// What a node advises in place of waiting.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(tag = "action", rename_all = "kebab-case")]
+pub(super) enum Remedy {
+    Remove { nodes: Vec<String> },
+    Join,
+}
+
+/// An error response, or another reason to try again. Earlier releases send no codes.
+#[derive(Debug, Default, Deserialize)]
+pub(in crate::run) struct Refusal {
+    #[serde(default)]
+    pub(super) codes: Vec<Code>,
+    pub(super) remedy: Option<Remedy>,
+    detail: String,
+}
+
+impl Refusal {
+    /// Reads the body of an error response.
+    pub(in crate::run) fn read(body: &[u8]) -> Self {
+        serde_json::from_slice(body)
+            .unwrap_or_else(|_| Self::because(String::from_utf8_lossy(body)))
+    }
+
+    pub(super) fn because(detail: impl fmt::Display) -> Self {
+        Self { detail: detail.to_string(), ..Self::default() }
+    }
+
+    pub(super) fn with(mut self, code: Code) -> Self {
+        self.codes.push(code);
+        self
+    }
+
+    pub(super) fn has(&self, code: Code) -> bool {
+        self.codes.contains(&code)
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(&self.detail)
+    }
+}
