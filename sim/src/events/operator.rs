@@ -50,6 +50,8 @@ starling_events::events! {
     NeighborMixed { members: usize, keys: u64 } "knows members or keys of the other cluster";
     NeighborStopped "a node of the second cluster ends";
     NodeReady "serves";
+    /// `why` is an `Exit`.
+    ProcessEnding { why: u64 } "ends by itself";
     RegistersCollected { in_time: bool } "looks for deleted registers that are left";
     RestoreChecked "has checked a restored directory";
     RingChanged { ring: u64, joined: usize } "has changed the ring";

@@ -2,15 +2,61 @@
 //!
 //! It comes from the events of that one process. So it excuses no other node, and no later process.
 
+use starling::node::{MustStop, StartError};
+use starling::storage::OpenError;
 use starling_world::process::{MachineId, ProcessId};
 use starling_world::{machine, trace};
 
-use crate::events::{match_event, node, world};
+use crate::events::{ProcessEnding, match_event, node, world};
 
 /// The 5 s for which a start waits for its own name, by the fastest clock.
 const NAME_AWAITED_NS: u64 = 4_500_000_000;
 /// The 35 s after which a lookup times out, by the same clock.
 const LOOKUP_TIMEOUT_NS: u64 = 31_500_000_000;
+
+/// Why a process ends by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Exit {
+    AskedToStop,
+    /// Another live process has its name.
+    NameTaken,
+    GivenUp,
+    /// It refuses its directory, and names a file.
+    Damaged,
+    /// It has no address to listen at, or to advertise.
+    NoAddress,
+    /// Its start fails for another reason.
+    CannotStart,
+}
+
+impl Exit {
+    pub(super) fn of_start(error: &StartError) -> Self {
+        if let StartError::Storage { source, .. } = error
+            && matches!(source, OpenError::Damaged { .. } | OpenError::Version { .. })
+        {
+            Self::Damaged
+        } else if matches!(error, StartError::NameTaken { .. }) {
+            Self::NameTaken
+        } else if matches!(error, StartError::Listen { .. }) {
+            Self::NoAddress
+        } else {
+            Self::CannotStart
+        }
+    }
+
+    pub(super) fn of_stop(reason: &MustStop) -> Self {
+        match reason {
+            MustStop::NameLost { .. } => Self::NameTaken,
+            MustStop::GivenUp { .. } => Self::GivenUp,
+        }
+    }
+
+    /// Records this for the calling process, and returns its last `words`.
+    pub(super) fn with(self, words: String) -> String {
+        trace::add(ProcessEnding { why: self as u64 }.pack());
+        words
+    }
+}
 
 /// One process of a node.
 #[derive(Clone, Copy)]
@@ -20,6 +66,12 @@ impl Process {
     /// The process that runs on `machine`, or else the one that ran last.
     pub(super) fn latest(machine: MachineId) -> Self {
         Self(ProcessId { machine, epoch: machine::epoch(machine) })
+    }
+
+    /// True if it has ended, or is about to, for this reason.
+    pub(super) fn ended(self, why: Exit) -> bool {
+        let ending = ProcessEnding { why: why as u64 }.pack();
+        trace::events_of(self.0, ending.name).iter().any(|event| event.packed() == ending)
     }
 
     /// The cluster id that it took last.

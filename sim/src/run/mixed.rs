@@ -18,6 +18,7 @@ use crate::dice::Dice;
 use crate::events;
 use crate::machine::NodeNo;
 
+use super::exits::Exit;
 use super::lock;
 use super::node::{Starling, prepare};
 use super::nodes::{Abilities, Nodes, Site};
@@ -72,7 +73,10 @@ impl Nodes for Mixed {
         Box::pin(async move {
             match prepare(&site).await {
                 // Nothing answers the harness: it asks today's nodes alone.
-                Ok(config) => before(config).await,
+                Ok(config) => {
+                    let words = before(config).await;
+                    exit_of_release(&words).with(words)
+                }
                 Err(why) => why,
             }
         })
@@ -88,4 +92,18 @@ impl Nodes for Mixed {
         let old = state.processes.iter().filter(|(_, (_, is_old))| *is_old);
         old.map(|(node, _)| *node).collect()
     }
+}
+
+/// Why a node of an earlier release has ended. A [`Boot`] returns only words, but those of a
+/// release never change.
+fn exit_of_release(words: &str) -> Exit {
+    let known = [
+        ("asked to stop", Exit::AskedToStop),
+        ("a live process at", Exit::NameTaken),
+        ("up with --lost", Exit::GivenUp),
+        ("is damaged at byte", Exit::Damaged),
+        ("has format version", Exit::Damaged),
+    ];
+    let found = known.into_iter().find(|(part, _)| words.contains(part));
+    found.map_or(Exit::CannotStart, |(_, exit)| exit)
 }

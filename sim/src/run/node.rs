@@ -34,6 +34,7 @@ use super::cluster::{HTTP_PORT, RPC_PORT, address};
 use super::credentials;
 use super::default_config;
 use super::encryption;
+use super::exits::Exit;
 use super::film;
 use super::nodes::{Abilities, Nodes, Question, Site, Trees};
 use super::registers;
@@ -42,10 +43,8 @@ use super::samples;
 /// The name of the cluster.
 pub(super) const CLUSTER: &str = "sim";
 
-/// The last words of a process that an operator has stopped.
-pub(super) const ASKED_TO_STOP: &str = "it was asked to stop";
 /// How the last words begin if a process has never served.
-pub(super) const CANNOT_START: &str = "it cannot start";
+const CANNOT_START: &str = "it cannot start";
 
 /// Starling's own node.
 pub(super) struct Starling;
@@ -59,7 +58,9 @@ impl Nodes for Starling {
             };
             let node = match Node::start(config).await {
                 Ok(node) => node,
-                Err(error) => return format!("{CANNOT_START}: {error}"),
+                Err(error) => {
+                    return Exit::of_start(&error).with(format!("{CANNOT_START}: {error}"));
+                }
             };
             let why = serve(&node, site.questions).await;
             node.stop().await;
@@ -99,7 +100,7 @@ pub(super) async fn prepare(site: &Site) -> Result<Config, String> {
             Some(access) => credentials::maintain_secret_file(access, site.node).await,
             None => encryption::write_secret().await,
         };
-        written.map_err(|error| format!("{CANNOT_START}: {error}"))?;
+        written.map_err(|error| Exit::CannotStart.with(format!("{CANNOT_START}: {error}")))?;
     }
     Ok(config)
 }
@@ -128,8 +129,8 @@ async fn serve(node: &Node, mut questions: mpsc::UnboundedReceiver<Question>) ->
         tokio::select! {
             biased;
             // Signals cannot fail in the simulated world.
-            _ = &mut stop => return ASKED_TO_STOP.to_owned(),
-            lost = &mut lost => return lost.to_string(),
+            _ = &mut stop => return Exit::AskedToStop.with("it was asked to stop".to_owned()),
+            lost = &mut lost => return Exit::of_stop(&lost).with(lost.to_string()),
             Some(question) = questions.recv() => answer(node, question).await,
         }
     }

@@ -12,6 +12,7 @@ use starling_world::{disk, link, machine, time, trace};
 use crate::events;
 use crate::history::Disturbance;
 use crate::machine::{Machine, NodeNo};
+use crate::run::exits::{Exit, Process};
 use crate::run::lock;
 
 use super::{Faults, Skipped};
@@ -36,12 +37,13 @@ impl Faults {
     ) -> Result<(), Skipped> {
         let original = self.cluster.node_machine(node);
         let process = machine::epoch(original);
+        let first = Process::latest(original);
         if !self.is_live(node) || !machine::is_running(original) {
             return Err(Skipped);
         }
         let is_hit = async {
             // An operator may have stopped it too.
-            while self.is_live(node) && !self.was_stopped(node, process) {
+            while self.is_live(node) && !first.ended(Exit::AskedToStop) {
                 time::sleep(LOOK).await;
             }
         };
@@ -51,14 +53,14 @@ impl Faults {
             words = self.run_copy(place, node, apart) => Some(words),
         };
         self.end_copy(place);
-        let words = words.filter(|_| self.is_live(node) && !self.was_stopped(node, process));
-        let expected = [format!(" is {node} already"), format!(" is {node} too")];
+        let words = words.filter(|_| self.is_live(node) && !first.ended(Exit::AskedToStop));
+        let copy = Process::latest(self.cluster.operator_machine(place));
         let wrong = match words.ok_or(Skipped)? {
             _ if machine::epoch(original) != process || !machine::is_running(original) => {
                 format!("node {node} stopped for a process on a copy of its folder")
             }
             None => format!("node {node} runs twice: on its folder, and on a copy of it"),
-            Some(words) if expected.iter().any(|part| words.contains(part)) => return Ok(()),
+            Some(_) if copy.ended(Exit::NameTaken) => return Ok(()),
             Some(words) => {
                 format!("node {node}, started on a copy of its live folder, says: {words}")
             }
@@ -105,13 +107,6 @@ impl Faults {
             !effects.iter().any(|d| d.fault.hits(node) || is_on_link(d))
         };
         is_well(node) && self.plan.node_numbers().into_iter().any(|n| n != node && is_well(n))
-    }
-
-    /// True if an operator has asked that process of `node` to stop.
-    fn was_stopped(&self, node: NodeNo, process: u32) -> bool {
-        let original = self.cluster.node_machine(node);
-        let is_over = machine::epoch(original) != process || !machine::is_running(original);
-        is_over && self.cluster.last_words(node) == crate::run::node::ASKED_TO_STOP
     }
 
     /// Takes the copy away.

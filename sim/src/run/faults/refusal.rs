@@ -14,11 +14,8 @@ use crate::history::{Disturbance, Effect};
 use crate::machine::NodeNo;
 use crate::plan::{Kept, RingChange};
 use crate::run::cluster::Death;
-use crate::run::exits::Process;
+use crate::run::exits::{Exit, Process};
 use crate::run::lock;
-
-/// Parts of the sentences with which a node may refuse its folder. Each names a file.
-const TYPED: [&str; 3] = [" is damaged at byte ", "is missing", "has format version"];
 
 /// A start that fails this soon after a disk fault may have failed because of it.
 const START_NS: u64 = 2_000_000_000;
@@ -38,7 +35,7 @@ impl Faults {
     pub(in crate::run) fn await_given_up(&self, node: NodeNo) {
         self.at_each_end(node, move |faults| {
             let eras = trace::count(events::node::EraBegun::NAME);
-            if faults.cluster.last_words(node).contains("up with --lost")
+            if Process::latest(faults.cluster.node_machine(node)).ended(Exit::GivenUp)
                 && has_lost_voters(&faults.cluster.plan.changes, eras)
             {
                 faults.empty_disk(node);
@@ -65,17 +62,17 @@ impl Faults {
 
     fn heed_last_words(&self, node: NodeNo, file: Kept) {
         let (words, now_ns) = (self.cluster.last_words(node), starling_world::now());
-        if !words.starts_with(crate::run::node::CANNOT_START) {
+        let process = Process::latest(self.cluster.node_machine(node));
+        let failed_starts = [Exit::Damaged, Exit::NoAddress, Exit::CannotStart];
+        if !failed_starts.into_iter().any(|why| process.ended(why)) {
             return;
         }
         // The node has opened its directory by then, so the file is not the cause.
-        if words.contains("own name does not resolve")
-            && Process::latest(self.cluster.node_machine(node)).has_waited_for_dns()
-        {
+        if process.ended(Exit::NoAddress) && process.has_waited_for_dns() {
             trace::add(events::SkippedRefusalCheck { node }.pack());
             return;
         }
-        if !TYPED.iter().any(|typed| words.contains(typed)) {
+        if !process.ended(Exit::Damaged) {
             let recent = self.effects_since(now_ns.saturating_sub(START_NS));
             if recent.iter().any(|d| d.fault == Effect::DiskTrouble.on(node)) {
                 return;
