@@ -199,6 +199,7 @@ async fn first_ring(
     founders.sort();
     let found = |members: &[Member]| {
         let ring = Ring::build(members, config.ring.partitions, n)?;
+        event::FirstRingBuilt.note();
         Ok((ring.record().clone(), Catalog::default()))
     };
     loop {

@@ -116,6 +116,7 @@ impl Gossip {
         seeds: Vec<String>,
         secrets: CurrentSecrets,
     ) -> Self {
+        event::ProcessNamed { process: event::Hash(machine.own().process) }.note();
         machine.set_keys(&gossip_keys(&secrets));
         machine.forget_early_if(|| rare::path(event::RareEarlyForgetting::NAME));
         machine.ping_needlessly_if(|| rare::path(event::RareNeedlessPing::NAME));
@@ -602,6 +603,9 @@ fn log_member(event: &Event, view: &View) {
     let reasons = &view.reasons;
     let named = event::Member::named(member);
     let incarnation = view.incarnation;
+    if event::ARE_READ {
+        event::ProcessKnown { member: named, process: event::Hash(view.info.process) }.note();
+    }
     match event {
         Event::Learned(_) => tracing::info!(%member, %rpc, "heard of a member"),
         Event::Changed(_) => tracing::info!(%member, %rpc, "member has new settings"),

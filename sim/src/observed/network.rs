@@ -23,8 +23,6 @@ pub(crate) struct Network {
 pub(crate) struct Layout {
     pub(crate) nodes: Vec<NodePlan>,
     pub(crate) links: Links,
-    /// The nodes whose addresses are in the files of the founders.
-    pub(crate) seeds: Vec<NodeNo>,
     /// The default R.
     pub(crate) read_level: Level,
     /// The default W.
@@ -117,6 +115,12 @@ impl Network {
 }
 
 impl Layout {
+    /// The storage nodes of the first ring.
+    pub(crate) fn founders(&self) -> impl Iterator<Item = NodeNo> {
+        let nodes = NodeNo::first(self.nodes.len()).zip(&self.nodes);
+        nodes.filter(|(_, plan)| !plan.proxy && !plan.spare).map(|(node, _)| node)
+    }
+
     /// The longest time of a packet between two machines, without a fault or an incident.
     pub(crate) fn delay_ns(&self, one: Machine, other: Machine) -> u64 {
         if one == other {

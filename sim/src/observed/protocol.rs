@@ -39,6 +39,10 @@ pub(crate) struct Note {
 pub(crate) enum Noted {
     /// Its process started.
     Started,
+    /// It got a datagram that names a ring, from the process of `from` that began at `start_ns`.
+    RingHeard { ring: u64, from: NodeNo, start_ns: u64 },
+    /// It built the first ring from its configuration.
+    FirstRingBuilt,
     /// It synced a file.
     FileSynced,
     /// It synced a directory.

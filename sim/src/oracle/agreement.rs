@@ -15,10 +15,9 @@
 //! serves that until it meets an intact node, so for at most 15 s without a fault of either holder.
 //!
 //! Exemption `ring-unheard`: A node on a replaced directory acts on an old ring, and must let go
-//! later. Each node with a newer ring was cut off or paused in the 3 s before, or down in the 200
-//! ms before, or is no seed and was not heard yet. Or it had lost that ring too, and regained it in
-//! those 3 s. A request under the old ring can count that node, so its quorum need not overlap one
-//! under a newer ring. Both end after 15 s without a fault of the old or the new replicas.
+//! later. It has heard of no newer ring, or has not had 3 s without a fault to fetch that. A
+//! request under the old ring can count that node, so its quorum need not overlap one under a newer
+//! ring. Both end after 15 s without a fault of the old or the new replicas.
 //!
 //! Exemption `replica-retired`: N changes, and no node holds that replica again.
 
@@ -26,7 +25,7 @@ use std::collections::BTreeMap;
 
 use super::Violation;
 use super::disaster::{DISASTER, has_lost_voters};
-use super::old_ring::{had_time_to_learn, is_unaware};
+use super::old_ring::{LEARNED_NS, is_unaware, was_calm};
 use super::steps::first_of;
 use crate::history::{Cleared, Health, Held, Listed, Membership, RingTaken, Rings, View};
 use crate::observed::Observed;
@@ -130,7 +129,11 @@ fn is_from_image(evidence: &Observed, held: &Held) -> bool {
 
 /// True if the node took this replica while it could not know of the present ring, and has let go.
 fn is_from_old_ring(evidence: &Observed, held: &Held) -> bool {
-    is_unaware(evidence, held) && lets_go(evidence, held)
+    // A replica of the first ring counts from the start of the process, which first listens.
+    let first = evidence.rings.taken.iter().filter(|t| t.node == held.node && t.number == 1);
+    let span = held.from_ns..held.to_ns.unwrap_or(0);
+    let at_ns = first.map(|t| t.at_ns).find(|ns| span.contains(ns)).unwrap_or(held.from_ns);
+    is_unaware(evidence, held.node, at_ns) && lets_go(evidence, held)
 }
 
 /// True if `held` ends, and does so before its node had the time to learn of another holder.
@@ -142,12 +145,8 @@ fn lets_go(evidence: &Observed, held: &Held) -> bool {
     });
     !others.any(|other| {
         let until_ns = other.to_ns.unwrap_or(to_ns).min(to_ns);
-        had_time_to_learn(
-            evidence,
-            &[held.node, other.node],
-            other.from_ns.max(held.from_ns),
-            until_ns,
-        )
+        let both = other.from_ns.max(held.from_ns)..until_ns;
+        was_calm(evidence, &[held.node, other.node], LEARNED_NS, both)
     })
 }
 

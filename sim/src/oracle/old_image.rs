@@ -1,9 +1,8 @@
 //! When a node cannot know that it runs on a disk image, although it has restarted since the image
 //! was taken: it reaches no node that has seen that later process.
 
-use super::old_ring::hides;
 use crate::history::Disturbance;
-use crate::machine::NodeNo;
+use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
 use crate::observed::network::Incident;
 use crate::observed::protocol::Noted;
@@ -39,6 +38,14 @@ pub(super) fn is_unrecognized(evidence: &Observed, node: NodeNo, image: &Disturb
                     || d.overlaps(ready_ns.saturating_sub(LISTENS_NS), ready_ns)
             })
     })
+}
+
+/// True if `d` keeps `node` from hearing `other`.
+fn hides(d: &Disturbance, other: NodeNo, node: NodeNo) -> bool {
+    let ends = (Machine::Node(other), Machine::Node(node));
+    d.fault.silences(ends.0)
+        || d.fault.isolated() == Some(ends.1)
+        || d.fault.broken_link().is_some_and(|link| link == ends || link == (ends.1, ends.0))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Membership and failure detection.
 
-use super::{Hash, Member, event, events};
+use super::{Hash, Member, RingNumber, event, events};
 
 events! {
     #![note(event::note)]
@@ -20,6 +20,9 @@ events! {
         "outbids an earlier process of its name";
 
     [Step]
+    ProcessNamed { process: Hash } "chooses the id of its process";
+    /// Only a node without a ring, or with an older one, emits it.
+    RingHeard { process: Hash, ring: RingNumber } "hears a process that has ring {ring}";
     ClusterIdTaken { _, id: Hash } "takes a cluster id";
     ClusterIdChanged "follows other nodes to their cluster id";
     StrangerRefused "refuses a node of another cluster";
@@ -30,6 +33,8 @@ events! {
     PlaceholderSilent { member: Member } "misses {member}, which only its ring names";
     GoodbyeToAbsent { _, members: usize } "says goodbye while members are not up: {members}";
     OldSuspicionsIgnored { _, suspicions: usize } "ignores suspicions from before its pause";
+    /// Comes before each change of its belief about a member.
+    ProcessKnown { member: Member, process: Hash } "has the record of a process of {member}";
     OwnerSavedEarly { unknown: usize } "saves the address of an owner at once";
     PauseNoticed "notices that it was paused";
     SilentBeforeDown { member: Member, silent_ns: u64 } "has long heard nothing of {member}";

@@ -38,6 +38,7 @@ events! {
     BucketCreated "created a bucket";
     BucketOrphanAborted "aborts the creation of a bucket that nobody drives";
     EraBegun "begins a new era: most voters have new data directories";
+    FirstRingBuilt "builds the first ring from its configuration";
     LastResizeStepWaits "delays the last step to another replication factor";
     OlderCopyAsked { _, at: NodeIndex } "asked an earlier holder for its copy";
     ReclaimBegun { share: u64 } "reclaims the space of removed partitions";

@@ -268,6 +268,9 @@ impl Machine {
             return header.announced && self.receive_own_version(header.version, None, now, out);
         }
         let ring = crate::ring::RingNumber::of_word(header.ring);
+        if event::ARE_READ && (ring > self.ring || self.ring.word() == 0) {
+            event::RingHeard { process: event::Hash(header.process), ring }.note();
+        }
         if ring >= self.recent_ring(now) {
             self.recent_ring = Some((ring, now));
         }

@@ -18,6 +18,7 @@
 //! | `recovery` | hands the data of an old folder off before it removes it |
 //! | `repairs` | repairs the copies that a read finds behind |
 //! | `registers` | decides by a majority, and votes only with all its earlier votes |
+//! | `first_ring` | tells its ring, and listens before it founds a cluster |
 //! | `ring` | gives away only what was copied, decides by a majority, finds what moves |
 //! | `members` | notices its own pauses, hears goodbyes, and does not take a live member for down |
 //!
@@ -43,6 +44,7 @@
 mod copies;
 mod engines;
 mod fallbacks;
+mod first_ring;
 mod hint_log;
 mod hints;
 mod log;
@@ -142,6 +144,7 @@ pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
         of_nodes.entry(note.node).or_default().push(note);
     }
     for notes in of_nodes.values() {
+        first_ring::check(evidence, notes, found);
         hint_log::check(evidence, notes, found);
         objects::check_actors(notes, found);
         recovery::check(evidence, notes, found);

@@ -37,7 +37,6 @@ pub(super) fn run(text: &str) -> Run {
             across_datacenters: None,
             clients: link(1),
         },
-        seeds: NodeNo::first(2).collect(),
         read_level: Level::Quorum,
         write_level: Level::Quorum,
         factors: BTreeMap::from([(1, [2, 3].into())]),

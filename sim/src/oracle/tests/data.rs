@@ -439,39 +439,6 @@ fn a_lower_replication_factor_leaves_fewer_copies_to_lose() {
 }
 
 #[test]
-fn an_empty_directory_holds_a_moved_replica_only_if_it_hears_no_newer_ring() {
-    for (hidden, to_ms, expected) in [
-        (&[2, 3][..], Some(400), "ring-unheard"),
-        (&[2], Some(400), "violation"),
-        (&[2, 3], None, "violation"),
-    ] {
-        let mut run = observed("");
-        run.datacenters = vec![1; 3];
-        let held = |at, from_ms: u64, to_ms: Option<u64>| Held {
-            partition: 0,
-            replica: 0,
-            node: NodeNo(at),
-            from_ns: from_ms * MS,
-            to_ns: to_ms.map(|ms| ms * MS),
-            is_given: to_ms.is_some(),
-        };
-        run.rings.held = vec![held(1, 0, Some(100)), held(2, 101, None), held(1, 300, to_ms)];
-        let taken = |at| RingTaken { node: NodeNo(at), number: 2, digest: 0, at_ns: 50 * MS };
-        run.rings.taken = [1, 2, 3].map(taken).to_vec();
-        run.disturbances = vec![during(0, 200, Effect::RolledBack.on(node(1)))];
-        let cut = |at: &u32| during(250, 350, Effect::LinkCut.on_link(node(*at), node(1)));
-        run.disturbances.extend(hidden.iter().map(cut));
-        assert_eq!(verdict(&run, "one-holder"), expected, "{hidden:?} {to_ms:?}");
-        run.disturbances.truncate(1);
-        run.disturbances.extend([2, 3].map(|at| during(60, 99, Effect::Down.on(node(at)))));
-        assert_eq!(verdict(&run, "one-holder"), "violation", "both were up in time");
-        run.disturbances.extend([2, 3].map(|at| during(60, 150, Effect::Down.on(node(at)))));
-        run.rings.taken.push(RingTaken { number: 1, at_ns: 351 * MS, ..taken(1) });
-        assert_eq!(verdict(&run, "one-holder"), "violation", "both came up while it listened");
-    }
-}
-
-#[test]
 fn a_disk_image_holds_a_replica_again_only_if_it_predates_the_hand_over() {
     for (image_ms, expected) in [(90, "older-image"), (110, "violation")] {
         let mut run = observed("");

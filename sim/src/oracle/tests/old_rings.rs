@@ -1,14 +1,14 @@
 //! Both sides of what a node on a replaced directory may not know.
 
-use super::availability;
 use super::data::verdict;
 use super::notation::{MS, during, node};
+use super::{availability, membership};
 use crate::history::{Cleared, Effect, Held, Hints, KeyIndex, Removed, Ring, RingTaken};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
+use crate::observed::protocol::{Note, Noted};
 
-/// At 50 ms, the nodes `informed` take a ring in which n4 and n5 replace n1 and n3. The seeds are
-/// n1 and n2.
+/// At 50 ms, the nodes `informed` take a ring in which n4 and n5 replace n1 and n3.
 fn changed(requests: &str, informed: &[u32]) -> Observed {
     let mut run = availability::run(requests).0;
     let ring = |number, homes: [u32; 3]| Ring {
@@ -28,6 +28,12 @@ fn held(at: u32, from_ms: u64, to_ms: Option<u64>) -> Held {
     Held { partition: 0, replica: 0, node, from_ns, to_ns, is_given: false }
 }
 
+/// The node `at` gets a datagram from the process of `from` that started at 100 ms.
+fn heard(at: u32, from: u32, ring: u64, at_ms: u64) -> Note {
+    let what = Noted::RingHeard { ring, from: NodeNo(from), start_ns: 100 * MS };
+    Note { at_ns: at_ms * MS, node: NodeNo(at), what }
+}
+
 #[test]
 fn an_image_may_hold_what_another_node_took_later_but_not_to_the_end() {
     for (image_ms, to_ms, expected) in
@@ -41,12 +47,23 @@ fn an_image_may_hold_what_another_node_took_later_but_not_to_the_end() {
 }
 
 #[test]
-fn an_empty_node_must_hear_the_ring_of_a_seed() {
-    for (informed, expected) in [(2, "violation"), (4, "ring-unheard")] {
-        let mut run = changed("", &[informed]);
-        run.rings.held = vec![held(4, 101, None), held(1, 300, Some(400))];
+fn an_empty_node_must_fetch_a_ring_that_it_has_heard_of() {
+    for (note, to_ms, expected) in [
+        (heard(1, 2, 2, 2_000), Some(5_400), "violation"),
+        (heard(1, 2, 2, 2_001), Some(5_400), "ring-unheard"),
+        (heard(1, 2, 2, 2_001), None, "violation"),
+        (heard(1, 2, 2, 199), Some(5_400), "ring-unheard"),
+        (heard(1, 3, 1, 2_000), Some(5_400), "ring-unheard"),
+        (heard(3, 2, 2, 2_000), Some(5_400), "ring-unheard"),
+    ] {
+        let mut run = changed("", &[2]);
+        run.rings.held = vec![held(4, 101, None), held(1, 5_000, to_ms)];
         run.disturbances = vec![during(0, 200, Effect::RolledBack.on(node(1)))];
-        assert_eq!(verdict(&run, "one-holder"), expected);
+        run.protocol.notes = vec![note];
+        assert_eq!(verdict(&run, "one-holder"), expected, "{note:?}");
+        let taken = |at, number| RingTaken { node: NodeNo(at), number, digest: 0, at_ns: 300 * MS };
+        run.rings.taken.extend([taken(1, 2), taken(2, 3)]);
+        assert_eq!(verdict(&run, "one-holder"), "violation", "it had caught up");
     }
 }
 
@@ -87,6 +104,7 @@ fn quorums_of_two_rings_may_miss_each_other_only_while_the_newer_one_is_hidden()
                 during(0, 200, Effect::RolledBack.on(node(wiped))),
                 during(100, cut_until_ms, Effect::LinkCut.on_link(node(2), node(wiped))),
             ];
+            run.protocol.notes = vec![heard(wiped, 2, 2, 300)];
             for check in ["stale-read", "read-after"] {
                 assert_eq!(
                     verdict(&run, check),
@@ -99,17 +117,34 @@ fn quorums_of_two_rings_may_miss_each_other_only_while_the_newer_one_is_hidden()
 }
 
 #[test]
-fn a_seed_that_has_lost_the_ring_too_tells_it_within_3_s_after_it_has_it_again() {
-    for (wiped, again_ms, expected) in
-        [(2, 2_001, "ring-unheard"), (2, 2_000, "violation"), (3, 2_001, "violation")]
-    {
-        let mut run = changed("", &[2]);
-        let again = RingTaken { at_ns: again_ms * MS, ..run.rings.taken[0] };
-        run.rings.taken.push(again);
-        run.rings.held = vec![held(4, 101, None), held(1, 5_000, Some(5_400))];
-        run.disturbances =
-            [1, wiped].map(|at| during(0, 200, Effect::RolledBack.on(node(at)))).into();
-        assert_eq!(verdict(&run, "one-holder"), expected, "n{wiped}, {again_ms}");
+fn a_node_listens_before_it_builds_the_first_ring() {
+    let own = |at_ms, what| Note { at_ns: at_ms * MS, node: NodeNo(1), what };
+    let all_respond = (2..=6).map(|from| heard(1, from, 0, 10)).collect();
+    for (gossip, built_ms, expected) in [
+        (vec![], 900, "ok"),
+        (vec![heard(1, 3, 0, 10)], 899, "violation"),
+        (all_respond, 11, "ok"),
+        (vec![heard(1, 2, 2, 10)], 2_009, "violation"),
+        (vec![heard(1, 2, 2, 10)], 2_010, "ok"),
+    ] {
+        let (start, end) = (own(0, Noted::Started), own(built_ms, Noted::FirstRingBuilt));
+        let run = gossiping([vec![start], gossip, vec![end]].concat());
+        assert_eq!(verdict(&run, "listen-before-founding"), expected, "{built_ms}");
+    }
+}
+
+fn gossiping(notes: Vec<Note>) -> Observed {
+    let mut run = changed("", &[2]);
+    run.membership = membership::cluster(3, &[], "").membership;
+    run.membership.as_mut().unwrap().interval_ns = 1_000 * MS;
+    run.protocol.notes = notes;
+    run
+}
+
+#[test]
+fn a_process_tells_the_ring_of_its_directory() {
+    for (from, ring, expected) in [(2, 2, "ok"), (2, 0, "violation"), (3, 0, "ok")] {
+        assert_eq!(verdict(&gossiping(vec![heard(1, from, ring, 200)]), "ring-told"), expected);
     }
 }
 

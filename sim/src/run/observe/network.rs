@@ -192,7 +192,6 @@ fn layout(plan: &Plan, history: &History) -> Layout {
     Layout {
         nodes: plan.nodes.clone(),
         links: plan.links,
-        seeds: plan.founding.as_ref().map_or_else(|| plan.owners(), |all| all.seeds.clone()),
         read_level: plan.settings.read_quorum,
         write_level: plan.settings.write_quorum,
         factors,

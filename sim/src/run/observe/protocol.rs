@@ -31,6 +31,8 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
         hint_key: None,
         logged_hint: 0,
         moved: 0,
+        starts_ns: BTreeMap::new(),
+        processes: BTreeMap::new(),
     };
     for event in trace.events() {
         // Nodes are the first machines that a run adds. The harness is number 0.
@@ -96,11 +98,20 @@ struct Reader {
     logged_hint: u64,
     /// The partition that a request has just missed.
     moved: u64,
+    /// When the latest process of each node started.
+    starts_ns: BTreeMap<NodeNo, u64>,
+    /// The node and the start of each process, by its id.
+    processes: BTreeMap<u64, (NodeNo, u64)>,
 }
 
 impl Reader {
     fn remember(&mut self, event: &Event) {
+        let node = NodeNo(event.process.machine.number());
         match_event!(event.packed(), {
+            world::ProcessStart => _ = self.starts_ns.insert(node, event.at_ns),
+            node::ProcessNamed { process } => {
+                self.processes.insert(process.0, (node, self.starts_ns[&node]));
+            },
             node::SiblingHeld { key, write } | node::SiblingHinted { key, write } => {
                 self.stored.push((key, write));
             },
@@ -117,6 +128,11 @@ impl Reader {
         let remote = |owner| self.hint_key.filter(|_| local(owner).is_none());
         Some(match_event!(event.packed(), {
             world::ProcessStart => Noted::Started,
+            node::RingHeard { process, ring } => {
+                let (from, start_ns) = *self.processes.get(&process.0)?;
+                Noted::RingHeard { ring: ring.word(), from, start_ns }
+            },
+            node::FirstRingBuilt => Noted::FirstRingBuilt,
             world::DiskSync => Noted::FileSynced,
             world::DiskSyncDir => Noted::DirectorySynced,
             node::BatchBegun => Noted::BatchBegun,
