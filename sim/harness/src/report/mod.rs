@@ -24,6 +24,9 @@ pub(crate) const REQUIRED: &str = "required:";
 /// The event that counts the steps for which the log of a trial had no room.
 pub(crate) const STEPS_DROPPED: &str = "steps_dropped";
 
+/// The start of the events that count late cases.
+pub(crate) const LATE: &str = "late:";
+
 /// How the title of the evidence with the stacks of a machine begins.
 pub(crate) const THREADS: &str = "the threads of";
 
@@ -177,6 +180,11 @@ impl Report {
             Some(reason) => format!("exempt:{check}:{reason}"),
         };
         *self.events.entry(event).or_default() += cases;
+    }
+
+    /// Counts checked cases of `check` that took longer than their aim, and still passed.
+    pub fn count_late(&mut self, check: &str, cases: u64) {
+        *self.events.entry(format!("{LATE}{check}")).or_default() += cases;
     }
 
     /// The evidence that `text` does not have already.
