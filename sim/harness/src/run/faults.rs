@@ -104,7 +104,8 @@ impl Injection {
         let fault = &self.faults.course().faults[place];
         {
             let mut state = lock(&self.faults.state);
-            if state.over || state.refused.contains(&place) {
+            let is_outage = place >= self.faults.course().first_outage;
+            if state.over && !is_outage || state.refused.contains(&place) {
                 return;
             } else if self
                 .faults

@@ -4,6 +4,7 @@
 //! machines on, every node ready          t = 0 for the plan's times
 //!   faults begin and end, clients do their operations
 //! faults_ms: every fault ends, and what is down starts
+//!   if the system needs it: an operator recovers it
 //!   if the plan has outages: they begin, the core works alone, they end
 //!   the system heals                     in time, or the run is stuck
 //! total_ms: the evidence is collected
@@ -110,6 +111,12 @@ pub trait Workload: Send + 'static {
     /// Runs when the time for faults is over, before they end.
     fn before_healing(&mut self) -> impl Future<Output = ()> + Send {
         std::future::ready(())
+    }
+
+    /// What an operator must do before any core can be healthy. It runs without any fault, and the
+    /// outages begin after it. With `None`, they begin in the moment when the other faults end.
+    fn recovery(&mut self) -> Option<BoxFuture<'_, ()>> {
+        None
     }
 
     /// Runs while the plan's [outages](Plan::outages) are the only faults, if it has any. They end
@@ -342,6 +349,10 @@ async fn drive(
         }
         lock(&cluster.steps).end();
         workload.before_healing().await;
+        if let Some(recovery) = workload.recovery() {
+            scheduled.end_other_faults();
+            recovery.await;
+        }
         if scheduled.leave_only_outages() {
             workload.with_core().await;
         }

@@ -215,9 +215,19 @@ impl Scheduled {
     pub(in crate::run) fn leave_only_outages(&self) -> bool {
         lock(&self.tasks).drain(..).for_each(|task| task.abort());
         self.outages().for_each(|place| self.injection.begin(place));
-        lock(&self.injection.faults.state).over = true;
-        (0..self.outages().start).for_each(|place| self.injection.end(place));
+        self.end_other_faults();
         !self.outages().is_empty()
+    }
+
+    /// Ends all faults but the outages, and prevents those that have not begun.
+    pub(in crate::run) fn end_other_faults(&self) {
+        for task in lock(&self.tasks).drain(..) {
+            task.abort();
+        }
+        lock(&self.injection.faults.state).over = true;
+        for place in 0..self.outages().start {
+            self.injection.end(place);
+        }
     }
 
     /// Ends the last faults.
