@@ -6,6 +6,15 @@ use crate::plan::contract::Contract;
 use crate::plan::deadlines::Deadline;
 use crate::plan::incidents::Incident;
 
+/// The one allowance for all that arbitrary faults leave behind: backoffs, lost packets, and old
+/// addresses. The longest of these is a minute, for a node whose own name leads elsewhere.
+pub(crate) const GRACE_NS: u64 = 90_000_000_000;
+
+/// The allowance of `plan`. From a known state there is none.
+pub(crate) fn grace_ns(plan: &Scenario) -> u64 {
+    if plan.is_rough() { GRACE_NS } else { 0 }
+}
+
 /// The terms of one run. Without a plan there are no marks, and there is no budget.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Terms {
@@ -13,6 +22,8 @@ pub(crate) struct Terms {
     pub(crate) named: Option<Contract>,
     /// False if it is judged as `disaster`.
     pub(crate) has_budget: bool,
+    /// What the healthy core gets beyond the times of the manual.
+    pub(crate) grace_ns: u64,
     /// The time of the run at which those of the plan begin.
     pub(crate) start_ns: u64,
     /// The time of the plan at which its faults end.
@@ -29,6 +40,7 @@ impl Terms {
         Self {
             named: plan.extras.contract,
             has_budget: plan.contract() != Some(Contract::Disaster),
+            grace_ns: grace_ns(plan),
             start_ns,
             faults_ms: plan.length.faults_ms,
             deadlines: plan.deadlines(),

@@ -33,7 +33,7 @@ pub(crate) struct Wait {
     /// The nodes that take part.
     pub(crate) nodes: Vec<NodeNo>,
     pub(crate) from_ns: u64,
-    /// The time that it may take if no packet is lost.
+    /// The time that the manual gives it.
     pub(crate) bound_ns: u64,
     /// When it was last seen undone, and what was missing then.
     pub(crate) undone: Option<(u64, String)>,
@@ -58,6 +58,3 @@ pub(crate) enum Awaited {
     /// After the outages, all nodes see each other as up.
     Reunion,
 }
-
-/// The most that lost packets add to a bound.
-pub(crate) const LOSS_NS_MAX: u64 = 10_000_000_000;

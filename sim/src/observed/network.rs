@@ -56,12 +56,8 @@ pub(crate) enum Incident {
     Unheard(NodeNo, NodeNo),
     /// A process of the node ran, and did not serve yet.
     Starting(NodeNo),
-    /// The node had moved or got another directory, and a fault hit its lookups.
-    AwaitsDns(NodeNo),
     /// The node got another address.
     Moved(NodeNo),
-    /// Neither node had the other's address, and no third one could tell them.
-    NoAddress(NodeNo, NodeNo),
 }
 
 /// Intervals in the order of their starts.

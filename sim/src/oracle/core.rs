@@ -1,7 +1,7 @@
 //! A healthy core makes progress while other nodes stay out, and these catch up afterwards.
 //!
-//! **Violation:** the harness saw something undone after its bound. Lost and late packets extend
-//! the bound by the time that they took.
+//! **Violation:** the harness saw something undone after its bound. That is the time in the manual
+//! plus the [grace](crate::observed::contract::grace_ns), which the plan fixes before the run.
 //!
 //! Exemption `ring-change`: The ring is open or changes meanwhile. It cannot close without all
 //! storage nodes. During the outages, `hint-time` is also exempt if hints from before a ring change
@@ -14,14 +14,7 @@
 //! Exemption `limit-reached`: A node refused a call or a hint at a limit that the plan lowers, or
 //! this very hint reached `hints.age_s`.
 //!
-//! Exemption `node-fault`: A node was restarted during this phase, by an operator or after it
-//! stopped by itself.
-//!
 //! Exemption `removed-node`: The node that kept this very hint was removed from the ring.
-//!
-//! Exemption `no-address`: Two nodes have lost each other's addresses, by moves or with their
-//! directories. No node that could tell them, such as a seed, has been undisturbed for 10 s. A hint
-//! that was kept is not exempt: its bound begins when the two have found each other.
 //!
 //! Exemption `no-anti-entropy`: The plan switches anti-entropy off. This applies only to
 //! `repair-time`.
@@ -29,9 +22,9 @@
 use super::steps::first_of;
 use super::story::seconds;
 use super::{Check, Ledger, Violation};
-use crate::history::{Disturbance, Effect};
+use crate::history::Effect;
 use crate::observed::Observed;
-use crate::observed::core::{Awaited, Core, LOSS_NS_MAX, Missed, Wait};
+use crate::observed::core::{Awaited, Core, Missed, Wait};
 use crate::observed::network::Incident;
 use crate::observed::protocol::{Note, Noted};
 use crate::observed::registers::RegisterStep;
@@ -64,22 +57,24 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
             Awaited::Reunion => SPLIT_ENDS,
         };
         let at_ns = wait.undone.as_ref().map_or(wait.from_ns, |(at_ns, _)| *at_ns);
-        let bound_ns =
-            wait.bound_ns + lost_ns(evidence, wait, at_ns) + apart_ns(evidence, core, wait, at_ns);
+        let bound_ns = wait.bound_ns + evidence.terms.grace_ns;
         let late =
             wait.undone.as_ref().filter(|_| at_ns > wait.from_ns + bound_ns).map(|(_, missing)| {
                 let [at, bound, from] = [at_ns, bound_ns, wait.from_ns].map(seconds);
                 format!("at {at}, {missing}. That was due within {bound} from {from}")
             });
-        if found.count(check, exemption(evidence, core, wait, at_ns))
-            && let Some(wrong) = late.or_else(|| unhinted(evidence, core, wait))
-        {
+        if !found.count(check, exemption(evidence, core, wait, at_ns)) {
+            continue;
+        }
+        if let Some(wrong) = late.or_else(|| unhinted(evidence, core, wait)) {
             let explanation = format!("{wrong}. {}", circumstances(core));
             let (ops, story) = (Vec::new(), Vec::new());
             found.report(
                 check,
                 Violation { point: check.point, key: None, ops, explanation, story },
             );
+        } else if at_ns > wait.from_ns + wait.bound_ns {
+            found.count_late(check);
         }
     }
 }
@@ -105,14 +100,7 @@ fn has_hint(write: &Missed, notes: &[Note]) -> bool {
 /// Says so if no node kept a hint of that write. Anti-entropy may have hidden it.
 fn unhinted(evidence: &Observed, core: &Core, wait: &Wait) -> Option<String> {
     let (write, notes) = missed(evidence, core, wait)?;
-    let had_time = || {
-        lost_ns(
-            evidence,
-            &Wait { from_ns: write.from_ns, nodes: core.nodes.clone(), ..wait.clone() },
-            core.until_ns,
-        ) == 0
-    };
-    (!has_hint(write, notes) && had_time())
+    (!has_hint(write, notes))
         .then(|| format!("no node kept a hint of {} for {}", write.key, write.owner))
 }
 
@@ -131,9 +119,11 @@ pub(super) fn circumstances(core: &Core) -> String {
 
 fn exemption(evidence: &Observed, core: &Core, wait: &Wait, to_ns: u64) -> Option<&'static str> {
     let missed = missed(evidence, core, wait);
-    let from_ns = missed.map_or(wait.from_ns, |(write, _)| write.from_ns);
+    // A limit explains a long wait only if it is still reached in the end.
+    let lately_ns = wait.from_ns.max(to_ns.saturating_sub(evidence.rules.recovery_ns));
+    let from_ns = missed.map_or(lately_ns, |(write, _)| write.from_ns);
     let has_expired = missed.is_some_and(|(write, notes)| {
-        let due_ns = wait.from_ns + wait.bound_ns;
+        let due_ns = wait.from_ns + wait.bound_ns + evidence.terms.grace_ns;
         notes
             .iter()
             .any(|note| note.what == Noted::HintExpired(write.token) && note.at_ns <= due_ns)
@@ -149,28 +139,10 @@ fn exemption(evidence: &Observed, core: &Core, wait: &Wait, to_ns: u64) -> Optio
                 .any(|one| one.node == note.node && (note.at_ns..=to_ns).contains(&one.heard_ns))
         })
     });
-    let since_ns = from_ns.saturating_sub(evidence.rules.recovery_ns);
-    let is_restarted = wait.nodes.iter().any(|node| {
-        let mut faults = evidence.disturbances.iter().filter(|d| d.fault.silences((*node).into()));
-        faults.any(|d| {
-            d.end_ns != core.until_ns && d.end_ns > core.from_ns && d.overlaps(since_ns, to_ns)
-        })
-    });
-    // A pause holds one process, not the next.
-    let mut processes = evidence.membership.iter().flat_map(|members| &members.processes);
-    let has_run = missed.is_some_and(|(write, _)| {
-        let is_paused = |d: &Disturbance| {
-            d.fault == Effect::Paused.on(write.owner) && d.end_ns == core.until_ns
-        };
-        evidence.disturbances.iter().any(is_paused)
-            && processes.any(|own| {
-                own.node == write.owner && (core.from_ns + 1..core.until_ns).contains(&own.start_ns)
-            })
-    });
     let is_limited = wait.what != Awaited::Reunion
         && wait.nodes.iter().any(|node| {
             evidence.limit_reached(*node, from_ns, to_ns)
-                || evidence.network.has(Incident::UnverifiedBytes(*node), wait.from_ns, to_ns)
+                || evidence.network.has(Incident::UnverifiedBytes(*node), lately_ns, to_ns)
         });
     // A replica that lost its votes needs a helper from each majority, and a new one all others.
     let lacks_votes = wait.what == Awaited::Vote
@@ -189,46 +161,9 @@ fn exemption(evidence: &Observed, core: &Core, wait: &Wait, to_ns: u64) -> Optio
             evidence.disturbances.iter().any(|d| losses.contains(&d.fault))
                 || is_founder && !earlier.any(|note| (note.node, note.what) == (*node, votes))
         });
-    let are_apart = wait.nodes.iter().any(|one| {
-        let mut pairs = core.nodes.iter().map(|other| Incident::NoAddress(*one, *other));
-        pairs.any(|pair| evidence.network.has(pair, from_ns, to_ns))
-    });
-    let is_hinted = missed.is_some_and(|(write, notes)| has_hint(write, notes));
     wait.obstacle.or(first_of([
-        (are_apart && !is_hinted, "no-address"),
         (is_dropped, "removed-node"),
-        (is_restarted || has_run, "node-fault"),
         (lacks_votes, "unverified"),
         (is_limited || has_expired, "limit-reached"),
     ]))
-}
-
-/// For how long `wait` went on before all its nodes and those of the core could find each other.
-fn apart_ns(evidence: &Observed, core: &Core, wait: &Wait, to_ns: u64) -> u64 {
-    let mut found_ns = wait.from_ns;
-    for one in &wait.nodes {
-        for other in &core.nodes {
-            let pair = Incident::NoAddress(*one, *other);
-            for (_, end_ns) in evidence.network.overlapping(pair, wait.from_ns, to_ns) {
-                found_ns = found_ns.max(end_ns);
-            }
-        }
-    }
-    found_ns - wait.from_ns
-}
-
-/// The time for which packets were lost or late, on the worst link between the nodes of `wait`.
-fn lost_ns(evidence: &Observed, wait: &Wait, to_ns: u64) -> u64 {
-    let links =
-        wait.nodes.iter().flat_map(|a| wait.nodes.iter().map(|b| ((*a).into(), (*b).into())));
-    let lost = links.map(|(a, b)| {
-        let incidents = [
-            Incident::Loss(a, b),
-            Incident::Loss(b, a),
-            Incident::Delay(a, b),
-            Incident::Delay(b, a),
-        ];
-        incidents.map(|one| evidence.network.covered_ns(one, wait.from_ns, to_ns)).iter().sum()
-    });
-    lost.max().unwrap_or(0).min(LOSS_NS_MAX)
 }

@@ -49,6 +49,8 @@ pub(crate) struct Ledger {
     pub(crate) violations: Vec<(Check, Violation)>,
     /// The number of cases, by check and by the reason of their exemption; `None`: checked.
     pub(crate) cases: BTreeMap<(Check, Option<&'static str>), u64>,
+    /// The checked cases that missed the time of the manual, and were within the plan's grace.
+    pub(crate) late: BTreeMap<Check, u64>,
 }
 
 impl Ledger {
@@ -63,6 +65,11 @@ impl Ledger {
         if cases > 0 {
             *self.cases.entry((check, exemption)).or_default() += cases;
         }
+    }
+
+    /// Notes that a checked case was late.
+    pub(crate) fn count_late(&mut self, check: Check) {
+        *self.late.entry(check).or_default() += 1;
     }
 
     /// Reports a violation. Its case is [counted](Self::count) separately.

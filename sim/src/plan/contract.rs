@@ -36,6 +36,33 @@ impl Scenario {
         }
     }
 
+    /// True if its faults are too arbitrary for the recovery times of the manual.
+    pub(crate) fn is_rough(&self) -> bool {
+        // A node restarts to join again, at a time that the plan does not fix.
+        let may_restart = self.extras.autojoin_s.is_some() && self.changes.len() > 1;
+        self.incidents().is_none() || !self.is_within_budget() || may_restart
+    }
+
+    /// True if nodes may lose each other's addresses, and no node of the core can tell them.
+    #[cfg(madsim)]
+    pub(crate) fn core_lacks_a_seed(&self) -> bool {
+        let core = self.core();
+        let has_seed = |node: &NodeNo| self.seeds_of(*node).iter().any(|seed| core.contains(seed));
+        let keeps_addresses = self.movers().is_empty() && self.losses().0.is_empty();
+        !keeps_addresses && !core.iter().all(has_seed)
+    }
+
+    /// The nodes whose addresses are in the configuration of `node`.
+    #[cfg(madsim)]
+    pub(crate) fn seeds_of(&self, node: NodeNo) -> Vec<NodeNo> {
+        let is_spare = |node: &NodeNo| self.nodes[node.index()].spare;
+        match &self.founding {
+            _ if is_spare(&node) => self.owners(),
+            Some(founding) => founding.seeds.clone(),
+            None => self.node_numbers().into_iter().filter(|other| !is_spare(other)).collect(),
+        }
+    }
+
     /// The contract by which it is judged; `None`: it names none, and is within the budget.
     pub(crate) fn contract(&self) -> Option<Contract> {
         if self.is_within_budget() { self.extras.contract } else { Some(Contract::Disaster) }

@@ -173,7 +173,7 @@ impl Actors {
     }
 }
 
-fn health(event: &Event) -> Option<(node::Member, Health)> {
+pub(super) fn health(event: &Event) -> Option<(node::Member, Health)> {
     Some(match_event!(event.packed(), {
         node::MemberUp { member } => (member, Health::Up),
         node::MemberSuspect { member } => (member, Health::Suspect),

@@ -14,8 +14,8 @@
 //! [oracle](crate::oracle) compares each wait with its bound.
 //!
 //! The core gets 11 s to recover, or the detection bound if that is longer. The other bounds are
-//! those of `node/docs/operations.md#recovery-times`. Most get 20 link delays more, and lost or
-//! late packets add up to 10 s.
+//! those of `node/docs/operations.md#recovery-times`. Most get 20 link delays more, and all get
+//! the plan's [grace](grace_ns).
 
 mod goal;
 mod missed;
@@ -23,20 +23,24 @@ mod requests;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future;
-use starling_world::time;
+use starling_world::process::MachineId;
+use starling_world::{machine, time, trace};
 use tokio::sync::oneshot;
 
 use self::goal::Goal;
 use super::budget;
 use super::cluster::Cluster;
 use super::nodes::Question;
+use crate::events::world;
 use crate::history::Ring;
 use crate::machine::NodeNo;
-use crate::observed::core::{Awaited, Core, LOSS_NS_MAX, Wait};
+use crate::observed::contract::{GRACE_NS, grace_ns};
+use crate::observed::core::{Awaited, Core, Wait};
+use crate::plan::outage::How;
 
 /// The bucket of the phase's keys.
 const BUCKET: &str = "core";
@@ -48,10 +52,53 @@ const PLANTED: usize = 8;
 /// How often the harness looks within one bound.
 const LOOKS: u64 = 20;
 
+/// The time between two looks after the bound.
+const LATE_LOOK_NS: u64 = 500_000_000;
+
+/// Lets a pause outside the core hold each process of its node, until the result is dropped.
+pub(super) fn hold_pauses(cluster: &Cluster) -> Arc<()> {
+    fn hold(machine: MachineId, outage: Weak<()>) {
+        if outage.strong_count() > 0 {
+            machine::pause(machine);
+            trace::on(machine, world::ProcessStart::NAME, 1, move || hold(machine, outage));
+        }
+    }
+    let lasting = Arc::new(());
+    for outage in cluster.plan.extras.outages.iter().filter(|outage| outage.how == How::Pause) {
+        hold(cluster.node_machine(outage.node), Arc::downgrade(&lasting));
+    }
+    lasting
+}
+
+/// Waits until all nodes have found each other, before the outages take their seed nodes away.
+pub(super) async fn gather(cluster: &Cluster) -> Result<(), String> {
+    let (nodes, due_ns) = (cluster.plan.node_numbers(), starling_world::now() + GRACE_NS);
+    while let Err(missing) = Goal::AllUp.look(cluster, &nodes).await {
+        if starling_world::now() > due_ns {
+            return Err(format!("long after the last fault, {missing}"));
+        }
+        time::sleep(Duration::from_nanos(LATE_LOOK_NS)).await;
+    }
+    Ok(())
+}
+
+/// Waits for `is_done`, for the plan's grace at most. The oracle finds out if that was in vain.
+async fn give_grace(cluster: &Cluster, is_done: impl Fn() -> bool) {
+    let due_ns = starling_world::now() + grace_ns(&cluster.plan);
+    while starling_world::now() < due_ns && !is_done() {
+        time::sleep(Duration::from_nanos(LATE_LOOK_NS)).await;
+    }
+}
+
 /// Runs the phase, which began at `from_ns`.
 pub(super) async fn run(cluster: &Arc<Cluster>, from_ns: u64) -> Core {
     let (plan, nodes) = (&cluster.plan, cluster.plan.core());
     sleep_until(from_ns + budget::settle_ns(plan)).await;
+    give_grace(cluster, || goal::are_beliefs_right(cluster, &nodes)).await;
+    for node in plan.node_numbers() {
+        // A hint store that the plan has made too small is a fault too, and ends here.
+        cluster.tell(node, Question::LiftHintLimit);
+    }
     // If a hint's owner has given the key away, all its replicas must take it.
     let has_redirected = !plan.changes.is_empty()
         && goal::hints(cluster, &nodes).await.is_ok_and(|left| !left.is_empty());
@@ -211,8 +258,10 @@ fn exempt(what: Awaited, why: &'static str) -> Wait {
 }
 
 /// Notes what was `missing` at `at_ns`, and pauses. Returns false if it is too late by any measure.
-async fn goes_on(wait: &mut Wait, at_ns: u64, missing: String) -> bool {
+async fn goes_on(cluster: &Cluster, wait: &mut Wait, at_ns: u64, missing: String) -> bool {
     wait.undone = Some((at_ns, missing));
-    time::sleep(Duration::from_nanos(wait.bound_ns / LOOKS)).await;
-    at_ns <= wait.from_ns + wait.bound_ns + LOSS_NS_MAX
+    let due_ns = wait.from_ns + wait.bound_ns;
+    let pause_ns = if at_ns <= due_ns { wait.bound_ns / LOOKS } else { LATE_LOOK_NS };
+    time::sleep(Duration::from_nanos(pause_ns)).await;
+    at_ns <= due_ns + grace_ns(&cluster.plan)
 }

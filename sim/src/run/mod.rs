@@ -342,6 +342,9 @@ fn judge(driven: &Driven, report: &mut Report) -> Vec<Violation> {
     for ((check, exemption), cases) in &ledger.cases {
         report.count(&check.label(), *exemption, *cases);
     }
+    for (check, cases) in &ledger.late {
+        report.count_late(&check.label(), *cases);
+    }
     report.events.insert("false_sibling".to_owned(), counted.false_siblings);
     report.events.insert("timed_answer".to_owned(), counted.timed_answers);
     Findings { violations: &ledger.violations, wrong: &driven.wrong, stuck: &driven.stuck }

@@ -4,7 +4,6 @@ mod addresses;
 mod data;
 mod engines;
 mod inspections;
-mod lookups;
 mod network;
 mod operator;
 mod protocol;
@@ -24,7 +23,6 @@ pub(super) fn kinds() -> Vec<&'static str> {
 /// Adds all parts to `observed`, whose public evidence is complete.
 pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
     network::read(plan, trace, observed);
-    lookups::read(plan, trace, observed);
     addresses::read(plan, trace, observed);
     data::read(plan, trace, observed);
     engines::read(plan, trace, observed);

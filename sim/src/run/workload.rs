@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future;
-use starling_harness::run::{self, OwnFaults};
+use starling_harness::run::{self, BoxFuture, OwnFaults};
 use tokio::sync::mpsc;
 
 use super::cluster::Cluster;
@@ -38,8 +38,8 @@ pub(super) struct Workload {
     /// Each client tells here that it is done.
     clients: Option<mpsc::UnboundedReceiver<ClientNo>>,
     changes: Option<Changes>,
-    /// A sentence, if a change of the ring took too long without any fault.
-    late: Option<String>,
+    /// Sentences about what took too long before the healing.
+    late: Vec<String>,
     /// Sentences about clients that have not finished.
     unfinished: Vec<String>,
     terms: Terms,
@@ -74,7 +74,7 @@ impl Workload {
             plan,
             clients: None,
             changes: None,
-            late: None,
+            late: Vec::new(),
             unfinished: Vec::new(),
             terms: Terms::default(),
             core: None,
@@ -141,11 +141,19 @@ impl run::Workload for Workload {
 
     async fn before_healing(&mut self) {
         if let Some(changes) = &self.changes {
-            self.late = changes.late(&self.plan, &self.cluster).await;
+            self.late.extend(changes.late(&self.plan, &self.cluster).await);
         }
     }
 
+    fn recovery(&mut self) -> Option<BoxFuture<'_, ()>> {
+        if !self.plan.core_lacks_a_seed() {
+            return None;
+        }
+        Some(Box::pin(async { self.late.extend(core::gather(&self.cluster).await.err()) }))
+    }
+
     async fn with_core(&mut self) {
+        let _pauses = core::hold_pauses(&self.cluster);
         let from_ns = starling_world::now();
         self.join_clients().await;
         self.core = Some(core::run(&self.cluster, from_ns).await);
@@ -156,7 +164,7 @@ impl run::Workload for Workload {
         let Self { plan, cluster, recorder, abilities, changes, .. } = self;
         let mut stuck = std::mem::take(&mut self.unfinished);
         cluster.upgrade().await;
-        stuck.extend(self.late.take());
+        stuck.append(&mut self.late);
         let healing = heal::heal(plan, cluster, recorder, (*abilities, changes), &mut stuck);
         self.healed = match &mut self.core {
             Some(core) => future::join(healing, core::reunite(cluster, core)).await.0,

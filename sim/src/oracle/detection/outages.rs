@@ -2,6 +2,7 @@
 //!
 //! Nothing can hide an outage from the core, so earlier faults exempt nothing. They only decide
 //! which of two bounds holds: a detector that has lately seen irregular heartbeats waits longer.
+//! In a plan with a grace, a case that misses its bound only counts as late until that has passed.
 
 use std::collections::BTreeSet;
 
@@ -48,70 +49,69 @@ impl Watch<'_> {
         let end = Span { from_ns: core.until_ns, to_ns: core.until_ns };
         let observers: Vec<&Process> =
             self.running(end).filter(|process| core.nodes.contains(&process.node)).collect();
-        let healthy_ns = self.healthy_ns(core);
-        let due_ns = healthy_ns.saturating_add(self.membership.down_within_ns);
-        // A pause holds one process, not the next.
-        let is_back = |node: NodeNo| {
-            self.during(end).any(|d| d.fault == Effect::Paused.on(node))
-                && self
-                    .processes_of(node)
-                    .any(|own| own.start_ns > core.from_ns && own.start_ns < core.until_ns)
-        };
+        let is_exact = evidence.terms.grace_ns == 0;
+        let healthy_ns = if is_exact { self.healthy_ns(core) } else { core.from_ns };
         for &node in &core.outside {
-            // A node that is back passes on the heartbeats of those that it hears.
-            let is_relayed = core.outside.iter().any(|&other| {
-                let link = Effect::LinkCut.on_link(node, other);
-                is_back(other)
-                    && !self.during(end).any(|d| d.fault.silences(node.into()) || d.fault == link)
-            });
-            let has_run = is_back(node) || is_relayed;
             // A storage node must be missed even by those that have never heard it.
-            let plan = evidence.network.layout.as_ref().map(|all| &all.nodes[node.index()]);
-            let is_in_ring = evidence.rings.seen.is_empty()
-                && plan.is_some_and(|plan| !plan.proxy && !plan.spare);
-            let has_ring = |observer: &Process| {
-                !evidence.network.has(
-                    Incident::Starting(observer.node),
-                    core.until_ns,
-                    core.until_ns,
-                )
-            };
-            let knowing = || {
-                observers.iter().filter(|observer| {
-                    !has_run
-                        && healthy_ns + self.bound_ns(evidence, core, observer.node, node)
-                            <= core.until_ns
-                        && (self.beliefs(observer, node).any(|b| b.at_ns < core.until_ns)
-                            || is_in_ring && has_ring(observer))
-                })
-            };
-            found.count_many(FOUND, None, knowing().next().is_some().into());
-            for observer in knowing() {
-                let bound_ns = self.bound_ns(evidence, core, observer.node, node);
-                let span = Span { from_ns: healthy_ns + bound_ns, to_ns: core.until_ns };
-                self.judge_probe(evidence, (observer, node), healthy_ns, span, found);
-                if let Some(wrong) = self.wrong_belief(observer, node, span, is_gone) {
-                    let bound = seconds(bound_ns);
-                    let words = format!(
-                        "{wrong}, and had {bound} to mark it down. {}",
-                        circumstances(core)
-                    );
-                    found.report(FOUND, violation(words));
+            let mut founders = evidence.network.layout.iter().flat_map(|all| all.founders());
+            let is_in_ring = evidence.rings.seen.is_empty() && founders.any(|one| one == node);
+            let (mut is_case, mut is_late) = (false, false);
+            for observer in &observers {
+                let starting = Incident::Starting(observer.node);
+                let knows_it = self.beliefs(observer, node).any(|b| b.at_ns < core.until_ns)
+                    || is_in_ring && !evidence.network.has(starting, core.until_ns, core.until_ns);
+                let due_ns = healthy_ns + self.bound_ns(evidence, core, observer.node, node);
+                if !knows_it || due_ns > core.until_ns {
+                    continue;
                 }
+                if is_exact {
+                    let span = Span { from_ns: due_ns, to_ns: core.until_ns };
+                    self.judge_probe(evidence, (observer, node), healthy_ns, span, found);
+                }
+                is_case = true;
+                is_late |= self.judge_belief(core, observer, node, due_ns, found);
+            }
+            found.count_many(FOUND, None, is_case.into());
+            if is_late {
+                found.count_late(FOUND);
             }
         }
-        let span = Span { from_ns: due_ns, to_ns: core.until_ns };
-        for observer in &observers {
+        let due_ns = healthy_ns.saturating_add(self.membership.down_within_ns);
+        for observer in observers.iter().filter(|_| due_ns <= core.until_ns) {
             for &node in core.nodes.iter().filter(|node| **node != observer.node) {
-                let is_live = |state| matches!(state, Health::Up | Health::Suspect);
-                if due_ns <= core.until_ns
-                    && found.count(CORE_UP, None)
-                    && let Some(wrong) = self.wrong_belief(observer, node, span, is_live)
-                {
-                    found.report(CORE_UP, violation(format!("{wrong}. {}", circumstances(core))));
+                found.count(CORE_UP, None);
+                if self.judge_belief(core, observer, node, due_ns, found) {
+                    found.count_late(CORE_UP);
                 }
             }
         }
+    }
+
+    /// Checks what `observer` takes `node` for from `due_ns` on. Returns true if that was wrong,
+    /// but only within the grace.
+    fn judge_belief(
+        &self,
+        core: &Core,
+        observer: &Process,
+        node: NodeNo,
+        due_ns: u64,
+        found: &mut Ledger,
+    ) -> bool {
+        let is_outside = core.outside.contains(&node);
+        let is_right = |state| state != Health::Unknown && is_gone(state) == is_outside;
+        let wrong_from = |from_ns| {
+            self.wrong_belief(observer, node, Span { from_ns, to_ns: core.until_ns }, is_right)
+        };
+        // A process that an operator has restarted begins anew.
+        let last_ns = due_ns.max(observer.start_ns) + self.evidence.terms.grace_ns;
+        let Some(wrong) = wrong_from(last_ns).filter(|_| last_ns <= core.until_ns) else {
+            return wrong_from(due_ns).is_some();
+        };
+        let (check, right) = if is_outside { (FOUND, "down") } else { (CORE_UP, "up") };
+        let bound = seconds(last_ns - core.from_ns);
+        let words = format!("{wrong}, and had {bound} to mark it {right}. {}", circumstances(core));
+        found.report(check, violation(words));
+        false
     }
 
     /// Checks the last probe of the silent `node` by one `observer` of its datacenter, whose

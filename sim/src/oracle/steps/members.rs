@@ -15,9 +15,6 @@
 //! Exemption `too-few-observers`: Fewer than two undisturbed nodes knew the stopped one. A goodbye
 //! is one datagram, to the last known address. So after a move, they know each other once the
 //! detection bound has passed and they have marked the moved node up again.
-//!
-//! Exemption `awaits-dns`: The paused process was still starting, and waited for DNS after a move
-//! or on another directory. Gossip, which notices pauses, begins after that.
 
 use super::super::story::seconds;
 use super::{Moment, concerns, faults, first_of, report};
@@ -146,11 +143,11 @@ fn own_pause(
         let then = (pause.end_ns..=until_ns).contains(&step.at_ns);
         step.node == node && step.what == Did::NoticePause && then
     };
-    let had = |incident| evidence.network.has(incident, around.0, pause.start_ns);
+    // Gossip, which notices pauses, begins at some point of the start.
+    let ran = ran && !evidence.network.has(Incident::Starting(node), around.0, pause.start_ns);
     let why = first_of([
         (until_ns >= membership.end_ns, "run-ended"),
         (!ran || others.any(|d| d.overlaps(around.0, around.1)), "node-fault"),
-        (had(Incident::Starting(node)) && had(Incident::AwaitsDns(node)), "awaits-dns"),
     ]);
     if found.count(OWN_PAUSE, why) && !evidence.steps.iter().any(noticed) {
         let words = "ran on after a pause, and did not notice that its process had stood still";

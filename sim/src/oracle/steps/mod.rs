@@ -34,8 +34,8 @@
 //! Exemption `older-ring`: The node lacks the newest ring. After a removal or a change of N, peers
 //! refuse it.
 //!
-//! Exemption `node-fault`: A node that has to act was down, paused or isolated, or had a disk fault
-//! within 10 s.
+//! Exemption `node-fault`: A node that has to act was down, starting, paused or isolated, or had a
+//! disk fault within 10 s.
 //!
 //! Exemption `limit-reached`: A node that takes part refused a request or a hint at a limit.
 //!

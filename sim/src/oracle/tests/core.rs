@@ -60,11 +60,6 @@ fn a_missed_write_has_a_hint_and_arrives_unless_that_expires() {
         run.protocol.notes.extend(&notes);
         assert_eq!(verdict(&run, "hint-arrives"), expected, "{notes:?}");
     }
-    for (start_ms, expected) in [(5_000, "violation"), (5_001, "node-fault")] {
-        let mut run = waiting(Awaited::Handoff(0), 9_500);
-        run.membership.as_mut().unwrap().processes[2].start_ns = start_ms * MS;
-        assert_eq!(verdict(&run, "hint-arrives"), expected, "n3 has run since {start_ms}");
-    }
 }
 
 #[test]
@@ -108,30 +103,19 @@ fn a_hint_is_lost_only_with_the_removal_of_its_holder() {
 }
 
 #[test]
-fn a_core_must_serve_once_its_nodes_have_their_addresses() {
-    for (other, to_ms, expected) in
-        [(2, 9_000, "no-address"), (2, 8_999, "violation"), (3, 9_000, "violation")]
-    {
-        let mut run = waiting(Awaited::Response, 9_501);
-        run.network.add(Incident::NoAddress(NodeNo(1), NodeNo(other)), 0, to_ms * MS);
-        assert_eq!(verdict(&run, "core-serves"), expected);
-    }
-}
-
-#[test]
-fn a_hint_must_arrive_once_the_nodes_have_their_addresses() {
-    for (token, found_ms, undone_ms, expected) in [
-        (7, 9_200, 9_700, "ok"),
-        (7, 9_200, 9_701, "violation"),
-        (7, 8_500, 9_501, "violation"),
-        (8, 8_000, 9_500, "no-address"),
-        (8, 7_999, 9_500, "violation"),
-    ] {
-        let mut run = waiting(Awaited::Handoff(0), undone_ms);
-        let hint = Noted::HintStored { token, owner: Some(NodeNo(3)) };
-        run.protocol.notes.push(note(8_001, 1, hint));
-        run.network.add(Incident::NoAddress(NodeNo(1), NodeNo(2)), 0, found_ms * MS);
-        assert_eq!(verdict(&run, "hint-arrives"), expected, "found at {found_ms}");
+fn a_case_within_the_grace_is_only_late() {
+    for (over_ms, expected) in [(0, "ok"), (1, "late"), (1_000, "late"), (1_001, "violation")] {
+        for (check, mut run) in [
+            ("core-serves", waiting(Awaited::Response, 9_500 + over_ms)),
+            (
+                "failure-detection",
+                phase(&format!("1>3:down@5400 2>3:down@{}", 5_810 + over_ms), &[]),
+            ),
+            ("core-up", phase(&format!("1>2:down@4000 1>2:up@{}", 6_510 + over_ms), &[])),
+        ] {
+            run.terms.grace_ns = 1_000 * MS;
+            assert_eq!(verdict(&run, check), expected, "{check}: {over_ms}");
+        }
     }
 }
 
@@ -216,18 +200,6 @@ fn earlier_faults_choose_the_bound_and_exempt_nothing() {
 }
 
 #[test]
-fn a_node_outside_the_core_is_no_case_if_a_restarted_one_hears_it() {
-    for (cut_from, expected) in [(&[1][..], "no case"), (&[1, 3], "violation")] {
-        let cut = |to: &u32| during(5_000, 9_000, Effect::LinkCut.on_link(node(2), node(*to)));
-        let mut run = phase("", &cut_from.iter().map(cut).collect::<Vec<_>>());
-        run.membership.as_mut().unwrap().processes[2].start_ns = 5_001 * MS;
-        let core = run.core.as_mut().unwrap();
-        (core.nodes, core.outside) = (vec![NodeNo(1)], vec![NodeNo(2), NodeNo(3)]);
-        assert_eq!(verdict(&run, "failure-detection"), expected);
-    }
-}
-
-#[test]
 fn the_core_takes_none_of_its_own_for_down() {
     for (beliefs, expected) in [
         ("1>2:down@4000 1>2:up@6510 2>1:suspect@7000", "ok"),
@@ -239,7 +211,7 @@ fn the_core_takes_none_of_its_own_for_down() {
 }
 
 #[test]
-fn a_wait_gets_more_time_only_for_what_happened_to_its_nodes() {
+fn a_wait_is_exempt_only_for_what_happened_to_its_nodes() {
     let judge = |what, undone_ms: u64, faults: &[Disturbance], incident: Option<Incident>| {
         let mut run = phase("", faults);
         incident.into_iter().for_each(|one| run.network.add(one, 7_100 * MS, 7_300 * MS));
@@ -258,17 +230,13 @@ fn a_wait_gets_more_time_only_for_what_happened_to_its_nodes() {
     for (undone_ms, incident, expected) in [
         (7_500, None, "ok"),
         (7_501, None, "violation"),
-        (7_700, Some(Incident::Loss(node(1), node(2))), "ok"),
-        (7_701, Some(Incident::Loss(node(1), node(2))), "violation"),
-        (7_501, Some(Incident::Loss(node(1), node(3))), "violation"),
+        (7_501, Some(Incident::Loss(node(1), node(2))), "violation"),
         (7_501, Some(Incident::HintBytes(NodeNo(2))), "limit-reached"),
         (7_501, Some(Incident::HintBytes(NodeNo(3))), "violation"),
     ] {
         assert_eq!(judge(Awaited::Response, undone_ms, &[], incident), expected, "{incident:?}");
     }
     for (what, fault, expected) in [
-        (Awaited::Response, during(1, 6_000, Effect::Down.on(node(1))), "node-fault"),
-        (Awaited::Response, during(1, 5_999, Effect::Down.on(node(1))), "violation"),
         (Awaited::Vote, during(0, 1, Effect::RolledBack.on(node(1))), "unverified"),
         (Awaited::Vote, during(0, 1, Effect::RolledBack.on(node(3))), "violation"),
         (Awaited::Response, during(0, 1, Effect::RolledBack.on(node(1))), "violation"),

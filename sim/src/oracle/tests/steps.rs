@@ -174,10 +174,9 @@ fn a_node_notices_its_pauses_and_what_it_has_just_heard() {
 }
 
 #[test]
-fn only_a_start_that_waits_for_dns_need_not_notice_a_pause() {
+fn a_process_that_is_starting_need_not_notice_a_pause() {
     // Gossip must have run for two intervals when the pause begins.
-    for (starting_ms, dns_ms, is_exempt) in [(200, 200, true), (199, 500, false), (500, 199, false)]
-    {
+    for (starting_ms, is_exempt) in [(200, true), (199, false)] {
         let mut evidence = Observed::from(with(&[(2, Did::NoticePause)]));
         evidence.membership = Some(Membership {
             processes: [1, 2].map(|n| Process { node: NodeNo(n), start_ns: 0, end: None }).into(),
@@ -189,10 +188,9 @@ fn only_a_start_that_waits_for_dns_need_not_notice_a_pause() {
         });
         evidence.disturbances = vec![during(400, 999, Effect::Paused.on(node(1)))];
         evidence.network.add(Incident::Starting(NodeNo(1)), 0, starting_ms * MS);
-        evidence.network.add(Incident::AwaitsDns(NodeNo(1)), 0, dns_ms * MS);
         let (found, _) = judge_observed(&evidence).unwrap();
         assert_eq!(found.violations.is_empty(), is_exempt);
-        assert_eq!(found.cases_of("own-pause-noticed", Some("awaits-dns")), u64::from(is_exempt));
+        assert_eq!(found.cases_of("own-pause-noticed", Some("node-fault")), u64::from(is_exempt));
     }
 }
 

@@ -8,12 +8,12 @@ use starling::domain::key::Key;
 use starling_world::time;
 
 use super::goal::{self, Goal};
-use super::{BUCKET, are_near, requests};
+use super::{BUCKET, are_near, give_grace, requests};
 use crate::machine::NodeNo;
 use crate::observed::core::{Missed, Wait};
 use crate::run::budget;
 use crate::run::cluster::Cluster;
-use crate::run::nodes::Question;
+use crate::run::exits::Process;
 
 /// The keys among which those with a replica outside are sought, and the most that are written.
 const CANDIDATES: usize = 48;
@@ -24,8 +24,6 @@ pub(super) async fn write(cluster: &Arc<Cluster>, core: &[NodeNo]) -> Vec<Missed
     let keys: Arc<[String]> = (0..CANDIDATES).map(|at| format!("{BUCKET}/missed{at}")).collect();
     let mut rings = Vec::new();
     for node in core {
-        // A hint store that the plan has made too small is a fault too, and ends here.
-        cluster.tell(*node, Question::LiftHintLimit);
         rings.extend(cluster.ring_of(Arc::clone(&keys), *node, 0).await.ok().flatten());
     }
     let Some(ring) = rings.into_iter().max_by_key(|ring| ring.number) else { return Vec::new() };
@@ -40,6 +38,10 @@ pub(super) async fn write(cluster: &Arc<Cluster>, core: &[NodeNo]) -> Vec<Missed
     let chosen = keys.iter().zip(&ring.holders).filter_map(choose).take(WRITES).collect();
     let acked = requests::write_once(cluster, chosen).await;
     time::sleep(Duration::from_nanos(budget::hinted_ns(&cluster.plan))).await;
+    let is_hinted = |write: &Missed| {
+        core.iter().any(|node| Process::latest(cluster.node_machine(*node)).has_hinted(write.token))
+    };
+    give_grace(cluster, || acked.iter().all(is_hinted)).await;
     acked
 }
 

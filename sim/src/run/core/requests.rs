@@ -16,6 +16,7 @@ use super::{
     lacks_a_datacenter,
 };
 use crate::machine::NodeNo;
+use crate::observed::contract::GRACE_NS;
 use crate::observed::core::{Awaited, Missed, Wait};
 
 /// The number of the client's machine.
@@ -40,7 +41,7 @@ pub(super) async fn send(cluster: &Arc<Cluster>, core: &[NodeNo]) -> Vec<Wait> {
         else {
             return vec![exempt(Awaited::Response, "ring-change"); keys.len()];
         };
-        let mut waits = Vec::new();
+        let (mut waits, from_ns) = (Vec::new(), starling_world::now());
         for ((key, holders), &node) in keys.iter().zip(&ring.holders).zip(core.iter().cycle()) {
             let caller = client(&cluster.plan, cluster.http_address(node));
             let mut user = User { cluster: &cluster, core: &core, node, caller };
@@ -51,6 +52,10 @@ pub(super) async fn send(cluster: &Arc<Cluster>, core: &[NodeNo]) -> Vec<Wait> {
             } else if 2 * among(holders, &core).len() > holders.len() {
                 let wait = user.insist(Method::PUT, format!("{key}?sloppy=false")).await;
                 waits.push(Wait { what: Awaited::Vote, ..wait });
+            }
+            // The others would only wait as long.
+            if starling_world::now() > from_ns + GRACE_NS {
+                break;
             }
         }
         if common_ring(&cluster, &core, &keys).await != Some(ring) {
@@ -111,15 +116,15 @@ impl User<'_> {
             waits.push(self.insist(Method::PUT, format!("{key}?w={strict}&sloppy=false")).await);
             // One storage node alone cannot confirm the ring for a strict read.
             let read = format!("{key}?r={strict}&sloppy={}", healthy.len() < 2);
-            let mut read = self.insist(Method::GET, read).await;
             // A copy that lost data needs another one to compare with.
             let is_alone = holders.len() > 1 && among(holders, core).len() == 1;
             if (is_alone || lacks_a_datacenter(cluster, core, holders))
                 && any_unverified(cluster, &homes).await
             {
-                read.obstacle = Some("unverified");
+                waits.push(exempt(Awaited::Response, "unverified"));
+            } else {
+                waits.push(self.insist(Method::GET, read).await);
             }
-            waits.push(read);
         }
         if sloppy > strict {
             waits.push(self.insist(Method::PUT, format!("{key}?w={sloppy}")).await);
@@ -175,7 +180,7 @@ impl User<'_> {
                 Err(error) => error.to_string(),
             };
             let missing = format!("{method} {target} fails at {} ({heard})", self.node);
-            if !goes_on(&mut wait, at_ns, missing).await {
+            if !goes_on(self.cluster, &mut wait, at_ns, missing).await {
                 return wait;
             }
         }
