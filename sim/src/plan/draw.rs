@@ -167,6 +167,7 @@ const FEATURES: &[Feature] = features! {
      60 Rough     false addresses::neighbor,
       8 Faults    false addresses::black_hole,
      15 Rough     false addresses::inspections,
+     50 Rough     false races::replace_in_hand_over,
 };
 
 /// The loads of seeds, with their weights. A seed with the load 0 has only incidents.

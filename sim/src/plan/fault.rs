@@ -102,6 +102,14 @@ impl Moment {
         Moment(node::RingVoted::NAME),
     ];
 
+    /// The steps by which a replica changes its node.
+    pub(crate) const OF_HAND_OVERS: [Moment; 4] = [
+        Moment(node::WritesPaused::NAME),
+        Moment(node::ReplicaLeft::NAME),
+        Moment(node::ReplicaGiven::NAME),
+        Moment(node::ReplicaTaken::NAME),
+    ];
+
     /// The steps of a node that recovers from an old directory.
     pub(crate) const OF_RECOVERIES: [Moment; 4] = [
         Moment(node::FolderUnverified::NAME),

@@ -199,6 +199,32 @@ pub(super) fn race_hand_over(plan: &mut Scenario, rng: &mut Die) {
     }
 }
 
+/// A node gets an older or an empty directory while replicas move. It stays within the budget,
+/// since a disaster would exempt the reads that it makes stale.
+pub(super) fn replace_in_hand_over(plan: &mut Scenario, rng: &mut Die) {
+    if plan.changes.is_empty() {
+        return;
+    }
+    let place = rng.index(plan.changes.len());
+    let node = rng.pick(&plan.owners_after(place));
+    let at = match rng.chance(50) {
+        true => At::Ms(plan.changes[place].earliest_ms() + rng.within(0, 300)),
+        false => At::On(Trigger {
+            event: rng.pick(&Moment::OF_HAND_OVERS),
+            machine: node.into(),
+            count: rng.magnitude(1, 8),
+            after_us: rng.within(0, 3_000),
+        }),
+    };
+    let image = FaultKind::RolledBackDisk { node, restarted: rng.chance(50) };
+    let what = rng.weighted(&[(3, image), (1, FaultKind::WipedDisk { node })]);
+    let faults = plan.faults.len();
+    plan.add_fault(at, rng.magnitude(100, 5_000), what);
+    if !plan.is_within_budget() {
+        plan.faults.truncate(faults);
+    }
+}
+
 /// One owner, and the others; `None`: there are fewer than three.
 fn pick_owner(rng: &mut Die, plan: &Plan) -> Option<(NodeNo, Vec<NodeNo>)> {
     let mut owners = plan.owners();
