@@ -8,6 +8,7 @@ pub(crate) mod contract;
 pub(crate) mod core;
 pub(crate) mod crowd;
 pub(crate) mod data;
+pub(crate) mod disaster;
 pub(crate) mod engines;
 pub(crate) mod network;
 pub(crate) mod operator;
@@ -16,7 +17,7 @@ pub(crate) mod protocol;
 pub(crate) mod registers;
 pub(crate) mod removals;
 
-use std::ops::{Deref, DerefMut};
+use std::ops::{Deref, DerefMut, Range};
 
 use crate::history::Evidence;
 use crate::machine::NodeNo;
@@ -31,6 +32,8 @@ pub(crate) struct Observed {
     pub(crate) core: Option<core::Core>,
     pub(crate) crowd: Vec<crowd::Request>,
     pub(crate) data: data::Data,
+    /// From the fault that exceeds the budget to the end of the recovery.
+    pub(crate) disaster: Option<Range<u64>>,
     pub(crate) engines: engines::Engines,
     pub(crate) leftovers: Vec<Leftover>,
     pub(crate) protocol: protocol::Protocol,

@@ -16,6 +16,7 @@ starling_events::events! {
     CreationGranted { bucket: u32, status: u16 } "has created a bucket";
     CreationRefused { bucket: u32, status: u16 } "may not create a bucket";
     CreationUndecided { bucket: u32, status: u16 } "does not know whether it created a bucket";
+    DisasterRecovered { ring: u64, digest: u64 } "has recovered the cluster from a disaster";
     MayStopNo { node: NodeNo } "hears that n{node} may not stop";
     MayStopYes { node: NodeNo, back_ns: u64 } "hears that n{node} may stop";
     NeighborArrived { node: NodeNo } "another cluster takes the old address of n{node}";
@@ -54,8 +55,10 @@ starling_events::events! {
     ProcessEnding { why: u64 } "ends by itself";
     RegistersCollected { in_time: bool } "looks for deleted registers that are left";
     RestoreChecked "has checked a restored directory";
+    RingChangeRepeated "repeats a ring change that the cluster lacks after a disaster";
     RingChanged { ring: u64, joined: usize } "has changed the ring";
     SkippedContactWithoutId { node: NodeNo } "keeps n{node} from the other cluster: it has no id";
+    /// No run emits it.
     SkippedFinalRingCheck { ring: u64 } "does not check the final ring";
     SkippedGivenUpCopy { node: NodeNo } "expects no restored key from a copy that n{node} gave up";
     SkippedGivenUpNode { node: NodeNo } "asks n{node} again later, since it was given up";
@@ -64,6 +67,7 @@ starling_events::events! {
     SkippedRemoval "lets a node that is up leave, in place of its removal";
     SkippedRestoreCheck "does not check the restored cluster";
     SkippedRestoredKey { place: usize } "does not check a restored key";
+    /// No run emits it.
     SkippedRingChange { place: usize } "gives a ring change up";
     SkippedSnapshotCheck { node: NodeNo } "does not open the snapshot of n{node}";
     SnapshotOpened { node: NodeNo } "has opened a snapshot of n{node}";

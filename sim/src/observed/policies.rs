@@ -21,8 +21,6 @@ pub(crate) struct Policies {
     pub(crate) acks_after_sync: bool,
     /// True if the plan gives up nodes with their data.
     pub(crate) removes_nodes: bool,
-    /// The fewest voters that make a majority in any ring of the run.
-    pub(crate) majority: usize,
 }
 
 /// One request about a bucket.

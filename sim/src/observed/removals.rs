@@ -13,17 +13,8 @@ pub(crate) type RemovalList = BTreeMap<NodeNo, u32>;
 pub(crate) struct Removals {
     /// The list of each ring, by its digest. After a disaster, two rings may have the same number.
     pub(crate) lists: BTreeMap<u64, RemovalList>,
-    pub(crate) unheard: Vec<Unheard>,
-}
-
-/// A removal that never reached its node, which therefore keeps its data.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Unheard {
-    pub(crate) node: NodeNo,
-    /// When the first node took a ring that lists it.
-    pub(crate) from_ns: u64,
-    /// When the last node lost such a ring, or `u64::MAX` if the run ended first.
-    pub(crate) until_ns: u64,
+    /// When the first removal was decided that never reached its node, which keeps its data.
+    pub(crate) forgotten_ns: Option<u64>,
 }
 
 impl Observed {
@@ -35,22 +26,13 @@ impl Observed {
                 nodes.push(removal.node);
             }
         }
-        for removal in &self.removals.unheard {
-            if removal.from_ns <= to_ns && from_ns <= removal.until_ns {
-                nodes.push(removal.node);
-            }
-        }
         nodes
     }
 
     /// The number of the ring that removed `node`, according to the ring of `observer` at `at_ns`.
+    #[cfg_attr(not(madsim), expect(dead_code, reason = "only a run records removals"))]
     pub(crate) fn known_removal(&self, observer: NodeNo, node: NodeNo, at_ns: u64) -> Option<u32> {
         let ring = self.stored_ring(observer, at_ns)?;
         self.removals.lists.get(&ring.digest)?.get(&node).copied()
-    }
-
-    /// True if the ring of `observer` lists a removal of `node` that the node's own ring lacks.
-    pub(crate) fn has_removed(&self, observer: NodeNo, node: NodeNo, at_ns: u64) -> bool {
-        self.known_removal(observer, node, at_ns) > self.known_removal(node, node, at_ns)
     }
 }

@@ -9,6 +9,7 @@
 //! Exemption `never-acked`: The context covers a write without an ack, and a node has crashed or
 //! lost data since. A read can show a write before its sync.
 
+use super::disaster;
 use super::knowledge::KeyView;
 use super::old_ring::have_other_rings;
 use super::story::Story;
@@ -30,10 +31,12 @@ pub(super) fn check(
         let Some(newest) = sent.must.last() else { continue };
         let exemption = |at: usize| {
             let (write, end_ns) = (&view.attempts[at], reading.op.end_ns);
-            if have_other_rings(evidence, reading.op, write.op) {
+            if let Some(why) = disaster::exemption(evidence, write.op.start_ns, end_ns) {
+                Some(why)
+            } else if have_other_rings(evidence, reading.op, write.op) {
                 Some("ring-unheard")
             } else if write.op.is_acked() {
-                view.copies.acks_for(reading.op, write.op, &write.acks).undone(end_ns)
+                write.acks.undone(end_ns)
             } else {
                 view.copies.is_threatened(write.op, end_ns).then_some("never-acked")
             }

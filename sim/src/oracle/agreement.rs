@@ -8,8 +8,7 @@
 //!
 //! A run that was cut short has no lists.
 //!
-//! Exemption `removed-node`: The node held the replica between its removal and learning of it. If
-//! all others lose that ring first, the node is checked again from then on.
+//! Exemption `removed-node`: The node held the replica between its removal and learning of it.
 //!
 //! Exemption `older-image`: The node runs on a disk image from before the replica moved. It
 //! serves that until it meets an intact node, so for at most 15 s without a fault of either holder.
@@ -24,7 +23,7 @@
 use std::collections::BTreeMap;
 
 use super::Violation;
-use super::disaster::{DISASTER, has_lost_voters};
+use super::disaster;
 use super::old_ring::{LEARNED_NS, is_unaware, was_calm};
 use super::steps::first_of;
 use crate::history::{Cleared, Health, Held, Listed, Membership, RingTaken, Rings, View};
@@ -69,10 +68,8 @@ fn two_rings(evidence: &Observed, found: &mut Ledger) {
     let mut first: BTreeMap<u64, &RingTaken> = BTreeMap::new();
     for ring in &evidence.rings.taken {
         let one = first.entry(ring.number).or_insert(ring);
-        let is_forgotten = has_lost_voters(evidence, one.at_ns..=ring.at_ns);
-        if !found.count(ONE_RING, is_forgotten.then_some(DISASTER)) {
-            *one = ring;
-        } else if one.digest != ring.digest {
+        let why = disaster::exemption(evidence, ring.at_ns, ring.at_ns);
+        if found.count(ONE_RING, why) && one.digest != ring.digest {
             let problem = format!(
                 "{} and {} took different rings with the number {}.",
                 one.node, ring.node, ring.number
@@ -88,27 +85,6 @@ fn is_removed(rings: &Rings, held: &Held) -> bool {
     later.any(|removed| {
         removed.node == held.node && held.to_ns.is_none_or(|to_ns| to_ns >= removed.from_ns)
     })
-}
-
-/// The parts of `held` before, between and after the removals that never reached its node.
-fn while_in_the_ring(evidence: &Observed, mut held: Held) -> Vec<Held> {
-    let to_ns = held.to_ns.unwrap_or(u64::MAX);
-    let mut parts = Vec::new();
-    for removal in &evidence.removals.unheard {
-        if removal.node != held.node || removal.until_ns <= held.from_ns || to_ns <= removal.from_ns
-        {
-            continue;
-        }
-        if held.from_ns < removal.from_ns {
-            parts.push(Held { to_ns: Some(removal.from_ns), ..held });
-        }
-        if to_ns <= removal.until_ns {
-            return parts;
-        }
-        held.from_ns = removal.until_ns;
-    }
-    parts.push(held);
-    parts
 }
 
 /// True if the node runs on a disk image from before this replica moved, and lets go in
@@ -153,8 +129,10 @@ fn lets_go(evidence: &Observed, held: &Held) -> bool {
 /// Two nodes that held the same replica at the same time. A removed node does until it hears of it.
 fn two_holders(evidence: &Observed, found: &mut Ledger) {
     let rings = &evidence.rings;
-    let mut checked = Vec::new();
-    for held in &rings.held {
+    let mut checked: BTreeMap<(u64, u64), Vec<&Held>> = BTreeMap::new();
+    let mut in_order: Vec<&Held> = rings.held.iter().collect();
+    in_order.sort_by_key(|held| held.from_ns);
+    for held in in_order {
         let why = first_of([
             (is_removed(rings, held), "removed-node"),
             (is_from_image(evidence, held), "older-image"),
@@ -163,19 +141,13 @@ fn two_holders(evidence: &Observed, found: &mut Ledger) {
         if !found.count(ONE_HOLDER, why) {
             continue;
         }
-        let parts = while_in_the_ring(evidence, *held);
-        if parts != [*held] {
-            found.count(ONE_HOLDER, Some("removed-node"));
-        }
-        checked.extend(parts);
-    }
-    checked.sort_by_key(|held| held.from_ns);
-    let mut last: BTreeMap<(u64, u64), &Held> = BTreeMap::new();
-    for held in &checked {
-        let before = last.insert((held.partition, held.replica), held);
-        if let Some(before) = before.filter(|before| before.node != held.node)
-            && before.to_ns.is_none_or(|to_ns| to_ns > held.from_ns)
-        {
+        let holders = checked.entry((held.partition, held.replica)).or_default();
+        holders.retain(|before| before.to_ns.is_none_or(|to_ns| to_ns > held.from_ns));
+        holders.push(held);
+        for before in holders.iter().filter(|before| before.node != held.node) {
+            if !found.count(ONE_HOLDER, split_by_disaster(evidence, before, held)) {
+                continue;
+            }
             let until = before.to_ns.map_or("the end".to_owned(), |ns| format!("{} ns", ns));
             let problem = format!(
                 "from {} ns on, {} held replica {} of partition {}, and {} held it until {until}.",
@@ -184,6 +156,15 @@ fn two_holders(evidence: &Observed, found: &mut Ledger) {
             report(found, ONE_HOLDER, Some(problem));
         }
     }
+}
+
+/// The exemption, if two nodes share a replica only during a disaster, and by different rings.
+fn split_by_disaster(evidence: &Observed, before: &Held, held: &Held) -> Option<&'static str> {
+    let ring = |one: &Held| evidence.stored_ring(one.node, held.from_ns).map(|ring| ring.digest);
+    let to_ns = before.to_ns.unwrap_or(u64::MAX).min(held.to_ns.unwrap_or(u64::MAX));
+    let is_split = ring(held).is_none() || ring(before) != ring(held);
+    disaster::exemption(evidence, to_ns, to_ns)
+        .filter(|_| is_split && evidence.in_disaster(held.from_ns, held.from_ns))
 }
 
 /// A node that gave its replica away, and removed the data while no other node held it. Where N
@@ -216,7 +197,8 @@ fn cleared_early(evidence: &Observed, found: &mut Ledger) {
         if why.is_none() && own.to_ns.is_some_and(|ns| evidence.has_forgotten(*node, ns, *at_ns)) {
             continue;
         }
-        if !found.count(HELD_ELSEWHERE, why) {
+        let disaster = disaster::exemption(evidence, own.to_ns.unwrap_or(*at_ns), *at_ns);
+        if !found.count(HELD_ELSEWHERE, why.or(disaster)) {
             continue;
         }
         let then = match next {

@@ -26,7 +26,7 @@
 use std::collections::BTreeSet;
 
 use super::bits::Bits;
-use super::disaster::{DISASTER, has_lost_copies};
+use super::disaster;
 use super::knowledge::{KeyView, effective_until};
 use super::old_ring::have_other_rings;
 use super::undone::{Acks, Loss};
@@ -119,13 +119,14 @@ impl<'a> Replies<'a> {
             return None;
         }
         let overlap = Some(self.overlap(write, acks)).filter(|overlap| *overlap > 0)?;
-        let acks = &view.copies.acks_for(self.op, write, acks);
-        let exemption = self.exemption.or_else(|| match overlap.saturating_sub(acks.hinted) {
-            _ if have_other_rings(self.evidence, self.op, write) => Some("ring-unheard"),
-            _ if self.meet_an_intact_copy(acks) => None,
-            0 => Some("fallback"),
-            homes => self.lost(view, write, acks, homes.into()),
-        });
+        let disaster = disaster::exemption(self.evidence, write.start_ns, effective_until(self.op));
+        let exemption =
+            self.exemption.or(disaster).or_else(|| match overlap.saturating_sub(acks.hinted) {
+                _ if have_other_rings(self.evidence, self.op, write) => Some("ring-unheard"),
+                _ if self.meet_an_intact_copy(acks) => None,
+                0 => Some("fallback"),
+                homes => self.lost(view, write, acks, homes.into()),
+            });
         Some(Promise { exemption })
     }
 
@@ -173,8 +174,6 @@ impl<'a> Replies<'a> {
         let last_silent = losses.iter().filter(|loss| loss.is_silent).nth(overlap - 1);
         if let Some(loss) = last_of_all.or(last_silent) {
             return Some(loss.reason);
-        } else if has_lost_copies(evidence, write, end_ns) {
-            return Some(DISASTER);
         }
         if losses.len() < overlap {
             return None;

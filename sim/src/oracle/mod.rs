@@ -168,7 +168,9 @@ pub struct Counted {
 /// # Errors
 /// [`Malformed`] when the evidence contradicts itself.
 pub fn judge_counting(evidence: &Evidence) -> Result<(Vec<Violation>, Counted), Malformed> {
-    let (ledger, counted) = judge_observed(&evidence.clone().into())?;
+    let mut observed = Observed::from(evidence.clone());
+    observed.find_disaster();
+    let (ledger, counted) = judge_observed(&observed)?;
     Ok((ledger.violations.into_iter().map(|(_, violation)| violation).collect(), counted))
 }
 

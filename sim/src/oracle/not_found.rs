@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use super::availability::health::Faults;
 use super::availability::placement::{Placement, Site, quorums};
 use super::story::Story;
-use super::{Check, Ledger};
+use super::{Check, Ledger, disaster};
 use crate::history::Outcome;
 use crate::machine::NodeNo;
 use crate::observed::Observed;
@@ -31,7 +31,9 @@ pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
         if got.context || got.deleted_shown || !got.values.is_empty() || !got.strange.is_empty() {
             continue;
         }
-        found.count(NOT_FOUND, None);
+        if !found.count(NOT_FOUND, disaster::exemption(evidence, op.start_ns, op.end_ns)) {
+            continue;
+        }
         let health = faults.during(op);
         let is_reached = |holders: &&BTreeSet<NodeNo>| {
             holders.iter().any(|node| !health.is_cut_off(op.node, *node))

@@ -47,14 +47,20 @@ pub(super) fn is_unaware(evidence: &Observed, node: NodeNo, at_ns: u64) -> bool 
             return false;
         }
     }
-    own < newest
-        && !evidence.protocol.notes.iter().any(|note| {
-            let Noted::RingHeard { ring, from, .. } = note.what else { return false };
-            note.node == node
-                && ring > own
-                && note.at_ns >= replaced_ns
-                && was_calm(evidence, &[node, from], FETCHED_NS, note.at_ns..at_ns)
-        })
+    if own >= newest {
+        return false;
+    }
+    let notes = &evidence.protocol.notes;
+    let since = &notes[notes.partition_point(|note| note.at_ns < replaced_ns)..];
+    for note in since.iter().take_while(|note| note.at_ns < at_ns) {
+        if let Noted::RingHeard { ring, from, .. } = note.what
+            && note.node == node
+            && ring > own
+        {
+            return !was_calm(evidence, &[node, from], FETCHED_NS, note.at_ns..at_ns);
+        }
+    }
+    true
 }
 
 /// True if `read` or `write` may have counted a node that could not know of the other's ring.

@@ -1,7 +1,5 @@
 //! A bucket that is created during a run has one policy, and all its requests follow that.
 //!
-//! Exemption `voters-lost`: A majority of the nodes lost data, and may have forgotten the creation.
-//!
 //! Exemption `copies-lost`: As many nodes lost data as acked the write, or one did for a read. They
 //! may have forgotten the policy, or a write from before it. So a loss counts only until the
 //! request has ended and the bucket is known to be created. It explains no wrong ETag of a bucket
@@ -15,7 +13,7 @@
 use std::collections::BTreeSet;
 
 use super::story::seconds;
-use super::{Check, Ledger, Violation};
+use super::{Check, Ledger, Violation, disaster};
 use crate::history::{Effect, Target};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
@@ -37,11 +35,10 @@ const RACE: Check = Check::safety(14, "policy-race");
 const KEPT: Check = Check::safety(14, "policy-kept");
 
 pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
-    let lost = nodes_that_lost_data(evidence, u64::MAX);
-    let voters_lost = (lost >= evidence.policies.majority).then_some("voters-lost");
     for (bucket, settled) in &evidence.policies.finals {
         let requests = evidence.policies.requests.iter().filter(|one| one.bucket == *bucket);
         let requests: Vec<&Request> = requests.collect();
+        let first_ns = requests.iter().map(|one| one.start_ns).min().unwrap_or(0);
         let report = |found: &mut Ledger, check: Check, text: String| {
             let explanation = format!("bucket {bucket} of the plan's creations: {text}.");
             let story = requests.iter().map(|one| told(one)).collect();
@@ -67,7 +64,9 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
             }
             let Some((check, holds)) = verdict(request, policy, &requests) else { continue };
             let copies_lost = has_lost_copies(evidence, request, policy, &requests);
-            if found.count(check, voters_lost.or(copies_lost.then_some("copies-lost"))) && !holds {
+            // The case lasts until the final policy is read.
+            let disaster = disaster::exemption(evidence, first_ns, u64::MAX);
+            if found.count(check, disaster.or(copies_lost.then_some("copies-lost"))) && !holds {
                 let text = format!("its policy is {policy:?}, which contradicts {}", told(request));
                 report(found, check, text);
             }
@@ -198,7 +197,7 @@ mod tests {
                 |what, at_ns| Request { bucket: 1, node, what, start_ns: at_ns, end_ns: at_ns };
             let requests = vec![request(Created(policy), 10), request(what, at_ns)];
             let finals = vec![(1, Ok(policy))];
-            let policies = Policies { requests, finals, majority: 2, ..Policies::default() };
+            let policies = Policies { requests, finals, ..Policies::default() };
             let mut evidence = Observed { policies, ..Observed::default() };
             let fault = Effect::RolledBack.on(node);
             evidence.disturbances =
@@ -238,7 +237,7 @@ mod tests {
             let (requests, finals) =
                 ((0..).zip(history).map(request).collect(), vec![(1, Ok(policy))]);
             let evidence = Observed {
-                policies: Policies { requests, finals, majority: 2, ..Policies::default() },
+                policies: Policies { requests, finals, ..Policies::default() },
                 ..Observed::default()
             };
             let mut found = Ledger::default();

@@ -87,8 +87,8 @@ fn promise(
     acks: &Acks,
 ) -> Option<Promise> {
     if read.context_from == Some(op.id) {
-        let acks = view.copies.acks_for(read, op, acks);
-        return Some(Promise { exemption: acks.undone(read.end_ns) });
+        let disaster = super::disaster::exemption(evidence, op.start_ns, read.end_ns);
+        return Some(Promise { exemption: disaster.or(acks.undone(read.end_ns)) });
     }
     Replies::of_read(evidence, read).promise(view, op, acks)
 }

@@ -2,14 +2,13 @@
 //!
 //! A case is a run with ring changes. Its storage nodes, with their weights and zones, must follow
 //! from the changes in their order. They are also its voters: a node that has left may be switched
-//! off. After a [disaster](super::disaster), only that is checked.
+//! off.
 //!
 //! `agreement/claimed-loss`: the plan of `--lost` counts each partition that loses all replicas.
 //! The oracle knows those that have a key of the run.
 
 use std::collections::BTreeSet;
 
-use super::disaster::{DISASTER, has_lost_a_ring};
 use super::{Check, Ledger, Violation};
 use crate::observed::Observed;
 use crate::observed::operator::{Operator, Placement};
@@ -24,9 +23,8 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     if final_ring.is_empty() {
         return;
     }
-    let is_forgotten = has_lost_a_ring(evidence);
-    found.count(RING_CHANGE, is_forgotten.then_some(DISASTER));
-    let mut nodes = wanted_ring.keys().chain(final_ring.keys()).filter(|_| !is_forgotten);
+    found.count(RING_CHANGE, None);
+    let mut nodes = wanted_ring.keys().chain(final_ring.keys());
     let explanation = match nodes.find(|node| wanted_ring.get(node) != final_ring.get(node)) {
         Some(node) => format!(
             "after all ring changes {node} should have {}, but the ring gives it {}.",

@@ -7,7 +7,7 @@
 //!
 //! Exemption `data-lost`: Damage after the write began, a rollback to before it, or a node's
 //! removal undid the acks. Once a node has a ring with a lower N, a write may be on fewer than W
-//! disks. A removal that never reaches its node counts only for reads whose ring lists it.
+//! disks.
 //!
 //! Exemption `no-room-to-salvage`: Earlier damage undid the acks. The node found it while its hint
 //! store was full, at a limit that the plan lowers.
@@ -15,7 +15,6 @@
 //! Exemption `not-synced`: With `sync: interval`, a crash undid the acks. It came within 10 ms, or
 //! after a disk fault or a pause that held the sync up.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use crate::history::{
@@ -23,7 +22,6 @@ use crate::history::{
 };
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
-use crate::observed::removals::Unheard;
 
 /// A healthy node has synced a write this long after it stored it, with a wide margin.
 const SYNCED_WITHIN_NS: u64 = 1_000_000_000;
@@ -107,35 +105,6 @@ impl<'a> Copies<'a> {
 
     /// The acks of `op`, and what became of them.
     pub(super) fn acks(&self, op: &Operation) -> Acks {
-        self.acks_without(op, &[])
-    }
-
-    /// The `acks` of `write` as `read` finds them. It cannot ask a node that its ring has removed,
-    /// even if that node keeps its copy.
-    pub(super) fn acks_for<'b>(
-        &self,
-        read: &Operation,
-        write: &Operation,
-        acks: &'b Acks,
-    ) -> Cow<'b, Acks> {
-        let mut removed = Vec::new();
-        for &Unheard { node, from_ns, until_ns } in &self.evidence.removals.unheard {
-            let is_listed = |at_ns: u64| {
-                (from_ns..until_ns).contains(&at_ns)
-                    && self.evidence.has_removed(read.node, node, at_ns)
-            };
-            if is_listed(read.start_ns) || is_listed(read.end_ns) {
-                removed.push(Loss { node, at_ns: from_ns, is_silent: false, reason: "data-lost" });
-            }
-        }
-        if removed.is_empty() {
-            return Cow::Borrowed(acks);
-        }
-        Cow::Owned(self.acks_without(write, &removed))
-    }
-
-    /// The acks of `op`, if the copies of the `removed` nodes are lost too.
-    fn acks_without(&self, op: &Operation, removed: &[Loss]) -> Acks {
         let Outcome::Acked { received, hinted, .. } = op.outcome else { return Acks::default() };
         let mut kept = received;
         if hinted > 0 && self.hint_expired_ns.is_some_and(|at_ns| at_ns >= op.start_ns) {
@@ -143,14 +112,13 @@ impl<'a> Copies<'a> {
             let homes = self.evidence.history.keys[op.key.0 as usize].homes.len();
             kept = kept.min(u8::try_from(homes.max(2) - 1).unwrap_or(u8::MAX));
         }
-        let (evidence, losses) = (self.evidence, self.undoing(op, hinted > 0, removed));
+        let (evidence, losses) = (self.evidence, self.undoing(op, hinted > 0));
         if evidence.rules.n_changes && !losses.is_empty() {
             // A lower N gives copies up, whichever nodes acked.
             kept = kept.min(self.fewest_replicas_after(op));
         }
         let is_in_doubt = !op.is_renewal() && (hinted > 0 || !losses.is_empty());
-        let mut intact = if is_in_doubt { self.intact(op) } else { Vec::new() };
-        intact.retain(|(node, _)| removed.iter().all(|loss| loss.node != *node));
+        let intact = if is_in_doubt { self.intact(op) } else { Vec::new() };
         Acks { received, hinted, kept, losses, intact }
     }
 
@@ -173,14 +141,21 @@ impl<'a> Copies<'a> {
 
         let holders = evidence.holders(op.key, op.node, 0, u64::MAX);
         let homes: BTreeSet<NodeNo> = holders.into_iter().flatten().collect();
+        // A replica that moves after the last loss takes its writes along. A lower N drops it.
+        let is_loss = |d: &&Disturbance| {
+            matches!(d.fault.what, Effect::Damaged | Effect::RolledBack | Effect::SilentLoss)
+        };
+        let last_loss_ns = evidence.disturbances.iter().filter(is_loss).map(|d| d.end_ns).max();
+        let safe_ns = last_loss_ns.filter(|_| !evidence.rules.n_changes).unwrap_or(u64::MAX);
         let keeps = |&(node, at_ns): &(NodeNo, u64)| {
             let is_harmful = |d: &Disturbance| {
-                matches!(d.fault.what, Effect::Damaged | Effect::RolledBack | Effect::SilentLoss)
+                is_loss(&d)
                     || d.fault.hits(node.into()) && d.overlaps(at_ns, at_ns + SYNCED_WITHIN_NS)
             };
             let holds = |replicas: &[Vec<NodeNo>]| replicas.iter().any(|nodes| nodes == &[node]);
             // A ring that never reached the node has taken no data from it.
-            let (seen, newest) = (&evidence.rings.seen, evidence.ring_of(node, u64::MAX));
+            let newest = evidence.ring_of(node, safe_ns.max(at_ns));
+            let seen = &evidence.rings.seen;
             let last = seen.iter().position(|ring| ring.number == newest);
             let reached = last.map_or(&seen[..], |last| &seen[..=last]);
             reached.iter().all(|ring| holds(&ring.holders[op.key.0 as usize]))
@@ -221,12 +196,11 @@ impl<'a> Copies<'a> {
         })
     }
 
-    fn undoing(&self, op: &Operation, is_hinted: bool, removed: &[Loss]) -> Vec<Loss> {
+    fn undoing(&self, op: &Operation, is_hinted: bool) -> Vec<Loss> {
         let evidence = self.evidence;
         let faults = || self.faults.iter().copied();
         let mut losses: Vec<Loss> =
             faults().filter_map(|(node, fault)| self.on_disk(op, node, fault, is_hinted)).collect();
-        losses.extend(removed);
         let unsynced: Vec<Loss> =
             faults().filter_map(|(node, fault)| self.in_memory(op, node, fault)).collect();
         if losses.is_empty() && unsynced.is_empty() {

@@ -18,7 +18,7 @@ pub(crate) enum Contract {
     Safety,
     /// The [deadlines](super::deadlines) of its [incidents](super::incidents).
     Availability,
-    /// Less: it has no budget, so the cluster may forget a ring or all complete copies of a key.
+    /// Less, from the fault that exceeds the budget until an operator has recovered the cluster.
     Disaster,
 }
 
@@ -41,6 +41,24 @@ impl Scenario {
         // A node restarts to join again, at a time that the plan does not fix.
         let may_restart = self.extras.autojoin_s.is_some() && self.changes.len() > 1;
         self.incidents().is_none() || !self.is_within_budget() || may_restart
+    }
+
+    /// The time after which no fault destroys data.
+    #[cfg(madsim)]
+    pub(crate) fn last_loss_ms(&self) -> u64 {
+        let mut last_ms = 0;
+        for fault in &self.faults {
+            let name = fault.what.name();
+            if REPLACING.contains(&name) || matches!(name, "cluster_restore" | "damaged_table") {
+                last_ms = last_ms.max(match fault.at {
+                    super::At::Ms(at_ms) if !self.aims.contains_key(&fault.id) => {
+                        at_ms.saturating_add(fault.for_ms)
+                    }
+                    super::At::Ms(_) | super::At::On(_) => u64::MAX,
+                });
+            }
+        }
+        last_ms.min(self.length.faults_ms)
     }
 
     /// True if nodes may lose each other's addresses, and no node of the core can tell them.
@@ -72,23 +90,29 @@ impl Scenario {
 impl Plan {
     /// True if, in each ring of the plan, each partition has a replica that never loses data, and
     /// most storage nodes never lose their directories.
-    pub(super) fn is_within_budget(&self) -> bool {
+    pub(crate) fn is_within_budget(&self) -> bool {
         let (replaced, harmed) = self.losses();
         let datacenter = |node: &NodeNo| self.nodes[node.index()].datacenter;
-        let mut copies: BTreeMap<u32, u32> =
-            self.owners().iter().map(|node| (datacenter(node), self.settings.replicas)).collect();
-        let first = copies.keys().next().copied().unwrap_or(1);
         (0..=self.changes.len()).all(|made| {
-            if let Some(change) = self.changes[..made].last() {
-                copies.extend(change.copies.map(|n| (change.datacenter.unwrap_or(first), n)));
-            }
             let keeps_a_copy = |(at, n): (&u32, &u32)| {
                 harmed.iter().filter(|node| datacenter(node) == *at).count() < *n as usize
             };
             let voters = self.owners_after(made);
             let forgetful = voters.iter().filter(|node| replaced.contains(node)).count();
-            copies.iter().any(keeps_a_copy) && 2 * forgetful < voters.len()
+            self.copies_after(made).iter().any(keeps_a_copy) && 2 * forgetful < voters.len()
         })
+    }
+
+    /// The replication factor of each datacenter after the first `count` changes.
+    pub(crate) fn copies_after(&self, count: usize) -> BTreeMap<u32, u32> {
+        let datacenter = |node: &NodeNo| self.nodes[node.index()].datacenter;
+        let mut copies: BTreeMap<u32, u32> =
+            self.owners().iter().map(|node| (datacenter(node), self.settings.replicas)).collect();
+        let first = copies.keys().next().copied().unwrap_or(1);
+        for change in &self.changes[..count] {
+            copies.extend(change.copies.map(|n| (change.datacenter.unwrap_or(first), n)));
+        }
+        copies
     }
 
     /// True if the ring may have to go on without a majority of its voters' promises.
@@ -116,7 +140,8 @@ impl Plan {
             }
         }
         harmed.extend(&replaced);
-        harmed.retain(|node| !self.nodes[node.index()].proxy);
+        let joins = |node: &NodeNo| self.changes.iter().any(|change| change.join.contains(node));
+        harmed.retain(|node| self.owners().contains(node) || joins(node));
         (replaced, harmed)
     }
 }

@@ -5,11 +5,13 @@
 //! a node that gets slower must not move its own bound.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 pub(super) use starling_harness::run::READY_MS;
 
 use crate::history::{Hints, HintsLeft, Membership, Rules, View};
-use crate::plan::{ClientPlan, FaultKind, Link, Links, Plan, Settings};
+use crate::observed::contract::GRACE_NS;
+use crate::plan::{ClientPlan, FaultKind, Link, Links, Plan, Scenario, Settings};
 
 /// The longest time from an ack to its fsync with `sync: interval`.
 const SYNC_LAG_NS: u64 = 10_000_000;
@@ -61,8 +63,11 @@ pub(super) const REPAIR_MS: u64 = 10_000;
 pub(super) const REMOVE_MS: u64 = 20_000;
 
 /// The longest time from one change of the ring to the next, and from the last one until its data
-/// has moved, once every node is ready.
-pub(super) const MOVE_MS: u64 = 60_000;
+/// has moved, once every node is ready. After a disaster, copies are rebuilt first.
+pub(super) fn move_time(plan: &Scenario) -> Duration {
+    let recovery_ns = if plan.is_within_budget() { 0 } else { GRACE_NS };
+    Duration::from_secs(60) + Duration::from_nanos(recovery_ns)
+}
 
 /// The longest time until a change of the ring is made and its data has moved where no fault
 /// happens, however much clients write.

@@ -119,6 +119,13 @@ impl Cluster {
         self.ring_operators[place]
     }
 
+    /// Ends what the operators of the ring are doing.
+    pub(super) fn stop_ring_operators(&self) {
+        for operator in self.ring_operators.iter().rev().skip(1) {
+            machine::kill_process(*operator);
+        }
+    }
+
     /// The address at which clients reach the node.
     pub(super) fn http_address(&self, node: NodeNo) -> SocketAddr {
         SocketAddr::new(address(node), HTTP_PORT)

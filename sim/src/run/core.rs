@@ -137,7 +137,7 @@ pub(super) async fn reunite(cluster: &Cluster, core: &mut Core) {
 }
 
 /// Sleeps until this time of the run.
-async fn sleep_until(at_ns: u64) {
+pub(super) async fn sleep_until(at_ns: u64) {
     time::sleep(Duration::from_nanos(at_ns.saturating_sub(starling_world::now()))).await;
 }
 

@@ -10,7 +10,8 @@ mod protocol;
 
 use starling_world::trace::Trace;
 
-use crate::events::{self, world};
+pub(super) use self::operator::wanted_ring;
+use crate::events::{self, match_event, world};
 use crate::observed::Observed;
 use crate::plan::Scenario;
 
@@ -29,4 +30,11 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
     protocol::read(plan, trace, observed);
     operator::read(plan, trace, observed);
     inspections::read(plan, trace, observed);
+    observed.find_disaster();
+    for event in trace.events() {
+        match_event!(event.packed(), {
+            events::DisasterRecovered { ring, digest } => observed.recover(event.at_ns, ring, digest),
+            _ => {},
+        });
+    }
 }

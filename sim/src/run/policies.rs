@@ -126,8 +126,6 @@ impl Workload {
 
     pub(super) fn evidence(self) -> Policies {
         let plan = &self.users.cluster.plan;
-        let voters = (0..=plan.changes.len()).map(|changes| plan.owners_after(changes).len());
-        let majority = voters.min().unwrap_or(0) / 2 + 1;
         let requests = std::mem::take(&mut *lock(&self.users.requests));
         Policies {
             requests,
@@ -139,7 +137,6 @@ impl Workload {
                 .changes
                 .iter()
                 .any(|one| !one.remove.is_empty() || !one.lost.is_empty()),
-            majority,
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::events::node::RingAdopted;
 use crate::history::{Disturbance, Effect, Removed};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
-use crate::observed::removals::{RemovalList, Unheard};
+use crate::observed::removals::RemovalList;
 
 const RING_FILE: &str = "/data/ring";
 
@@ -92,7 +92,8 @@ fn record_node(observed: &mut Observed, node: NodeNo, discards: &Discards) {
             continue;
         }
         if !is_heard {
-            observed.removals.unheard.push(Unheard { node, from_ns, until_ns });
+            let first_ns = observed.removals.forgotten_ns.get_or_insert(from_ns);
+            *first_ns = from_ns.min(*first_ns);
         } else if is_new && !was_empty {
             // It has started on another directory, and taken that ring at once.
             observed.rings.removed.push(Removed { node, from_ns, heard_ns: until_ns });

@@ -1,9 +1,10 @@
 //! Operators who change the ring while clients use it, and what the harness sees of each ring.
 
 mod progress;
+mod recovery;
 mod refusal;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -13,17 +14,19 @@ use hyper::Method;
 use serde_json::{Value, json};
 use starling::client::Request;
 use starling_world::{disk, machine, task, time, trace};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use crate::events;
 use crate::history::{Disturbance, Effect, Ring};
 use crate::machine::NodeNo;
+use crate::observed::operator::Placement;
 use crate::plan::extras::{Adjustment, ChangeOption};
 use crate::plan::{Plan, RingChange, Scenario};
 
 pub(super) use self::refusal::Refusal;
 use self::refusal::{Code, Remedy};
 use super::cluster::{Cluster, Death};
+use super::core::sleep_until;
 use super::encryption::{Caller, client};
 use super::exits::Process;
 use super::faults::Faults;
@@ -48,127 +51,81 @@ const RESTART: Duration = Duration::from_secs(1);
 /// The time that an operator gives nodes to join by themselves.
 const JOINS_WITHIN: Duration = Duration::from_secs(20);
 
+/// For so long after the faults of a disaster, operators go on with the changes of the plan.
+const INSISTS_FOR: Duration = Duration::from_secs(20);
+
 /// The changes of the ring in a run.
 pub(super) struct Changes {
-    seen: Arc<Mutex<BTreeMap<u64, Ring>>>,
+    state: Arc<Mutex<State>>,
     faults: Arc<Faults>,
-    /// Comes when all changes are made or skipped. It tells the last one that was made.
-    made: oneshot::Receiver<Made>,
-    /// What the operators heard last.
-    heard: Arc<Mutex<String>>,
-    /// The place of the change that the operators began last, and when.
-    begun: Arc<Mutex<Option<(usize, u64)>>>,
+    /// Becomes true when all changes are made, and the cluster is recovered from any disaster.
+    is_done: watch::Receiver<bool>,
 }
 
-/// A change that was made.
-#[derive(Clone, Copy, Default)]
-struct Made {
-    /// The number of its ring.
-    ring: u64,
-    /// The number of the plan's changes up to it.
-    count: usize,
-    /// When the operators began it.
+/// How far the operators are.
+#[derive(Default)]
+struct State {
+    seen: BTreeMap<u64, Ring>,
+    /// What is added to the number of a ring that is seen now.
+    offset: u64,
+    /// What they heard last.
+    heard: String,
+    /// The number of the plan's changes that they have begun.
+    begun: usize,
+    /// When they began their last change.
     began_ns: u64,
+    /// True if `--lost` has been possible for long. Then the cluster has no excuse, even if the
+    /// nodes are back by now.
+    is_overdue: bool,
 }
 
-impl Made {
-    /// True if faults have since replaced the directories of most storage nodes, and no node has
-    /// the ring any more. Later changes were planned for a ring that is gone.
-    async fn is_undone(self, cluster: &Cluster, faults: &Faults) -> bool {
-        let replaced = BTreeSet::from_iter(faults.replaced_since(self.began_ns));
-        if !self.has_lost_voters(&cluster.plan, &replaced) {
-            return false;
-        }
-        for node in cluster.plan.node_numbers() {
-            // Operators see the number of a ring without its era.
-            let is_older = |ring: Option<Ring>| {
-                ring.is_none_or(|ring| u64::from(ring.number as u32) < self.ring)
-            };
-            if !cluster.ring(node, 0).await.is_ok_and(is_older) {
-                return false;
-            }
-        }
-        true
-    }
-
-    /// True if most of those that may have voted on the change are among the `replaced` nodes.
-    fn has_lost_voters(self, plan: &Plan, replaced: &BTreeSet<NodeNo>) -> bool {
-        // Nodes that join vote once a ring has closed, so the voters may be those of any before.
-        (0..self.count).any(|made| {
-            let voters = plan.owners_after(made);
-            2 * voters.iter().filter(|node| replaced.contains(node)).count() > voters.len()
-        })
-    }
-
-    /// Returns when the change [is undone](Self::is_undone).
-    async fn undone(self, cluster: &Cluster, faults: &Faults) {
-        while !self.is_undone(cluster, faults).await {
-            time::sleep(ANSWER_WITHIN).await;
-        }
+impl State {
+    fn see(&mut self, ring: Ring) {
+        let number = ring.number + self.offset;
+        self.seen.entry(number).or_insert(Ring { number, ..ring });
     }
 }
 
 impl Changes {
     /// Starts the operators of the plan, and watches the rings of all nodes.
     pub(super) fn start(cluster: &Arc<Cluster>, faults: &Arc<Faults>, start_ns: u64) -> Self {
-        let plan = &cluster.plan;
-        let (seen, heard) = (Arc::default(), Arc::default());
-        let (tell, made) = oneshot::channel();
-        if !plan.changes.is_empty() {
-            for node in plan.node_numbers() {
-                task::spawn(watch(node, Arc::clone(cluster), Arc::clone(&seen)));
+        let (state, (tell, is_done)) = (Arc::default(), watch::channel(false));
+        let changes = Self { state: Arc::clone(&state), faults: Arc::clone(faults), is_done };
+        if !cluster.plan.changes.is_empty() {
+            for node in cluster.plan.node_numbers() {
+                task::spawn(watch(node, Arc::clone(cluster), Arc::clone(&state)));
             }
         }
-        let (plan, cluster, told) = (Arc::clone(plan), Arc::clone(cluster), Arc::clone(&heard));
-        let begun: Arc<Mutex<_>> = Arc::default();
-        let (begins, world) = (Arc::clone(&begun), Arc::clone(faults));
+        let (cluster, faults) = (Arc::clone(cluster), Arc::clone(faults));
         task::spawn(async move {
-            let mut last = Made::default();
-            for (place, change) in plan.changes.iter().enumerate() {
-                let at_ns = start_ns + change.at_ms * 1_000_000;
-                time::sleep_until(time::Instant::from_nanos(at_ns)).await;
-                let began_ns = starling_world::now();
-                *lock(&begins) = Some((place, began_ns));
-                change.lost.iter().for_each(|node| world.await_given_up(*node));
-                if plan.may_lose_voters() {
-                    change.remove.iter().for_each(|node| world.await_given_up(*node));
+            let (plan, is_disaster) = (&cluster.plan, !cluster.plan.is_within_budget());
+            // The rest may be planned for a ring that is forgotten, so the recovery takes over.
+            let faults_end = async {
+                sleep_until(start_ns + plan.length.faults_ms * 1_000_000).await;
+                time::sleep(INSISTS_FOR).await;
+                while lock(&state).is_overdue {
+                    time::sleep(PAUSE).await;
                 }
-                let autojoin = is_autojoin(&plan, change);
-                let making = async {
-                    if autojoin && place > 0 {
-                        restart_when_out(&cluster, &change.join, last.ring).await;
-                        *lock(&begins) = Some((place, starling_world::now()));
-                    }
-                    make((&cluster, &world), change, last.ring, &told).await
-                };
-                let repeating = restart_after_restores(&cluster, &world, &change.join, last.ring);
-                let ring = tokio::select! {
-                    biased;
-                    ring = making => ring,
-                    never = repeating, if autojoin => match never {},
-                    () = last.undone(&cluster, &world) => {
-                        let operators = (0..change.asked.len()).map(|at| cluster.ring_operator(at));
-                        operators.for_each(machine::kill_process);
-                        (place..plan.changes.len())
-                            .for_each(|place| trace::add(events::SkippedRingChange { place }.pack()));
-                        break;
-                    }
-                };
-                last = Made { ring, count: place + 1, began_ns };
-                trace::add(events::RingChanged { ring, joined: change.join.len() }.pack());
-                let options = plan.extras.options_of(change).into_iter();
-                let kinds = options.map(|option| match option.what {
-                    Adjustment::Weight(_) => events::RingWeight { ring }.pack(),
-                    Adjustment::Zone(_) => events::RingZone { ring }.pack(),
-                    Adjustment::Replace(_) => events::RingReplace { ring }.pack(),
-                });
-                let autojoin = autojoin.then_some(events::RingAutojoin { ring }.pack());
-                kinds.chain(autojoin).for_each(trace::add);
+                cluster.stop_ring_operators();
+            };
+            tokio::select! {
+                biased;
+                () = make_all(&cluster, &faults, &state, start_ns) => {}
+                () = faults_end, if is_disaster => {}
             }
-            // An error says that the run is over.
-            tell.send(last).ok();
+            if is_disaster {
+                sleep_until(start_ns + plan.last_loss_ms() * 1_000_000).await;
+                time::sleep(PAUSE).await;
+                recovery::follow(&cluster, &faults, &state).await;
+            }
+            tell.send_replace(true);
         });
-        Self { seen, faults: Arc::clone(faults), made, heard, begun }
+        changes
+    }
+
+    /// True if the operators have nothing left to do.
+    pub(super) fn is_done(&self) -> bool {
+        *self.is_done.borrow()
     }
 
     /// Says what a change that had its time still waits for, if no fault can be the reason.
@@ -184,10 +141,8 @@ impl Changes {
         let rejoins = plan.changes.iter().skip(1).any(|change| is_autojoin(&cluster.plan, change));
         // A rejoin begins with its node's restart, whenever the leave has closed.
         let quiet_ms = cluster.plan.extras.autojoin_s.unwrap_or(0) * 1_000;
-        let rejoin_had_time = |(_, began_ns): (usize, u64)| {
-            (starling_world::now() - began_ns) / 1_000_000 >= quiet_ms + budget::CALM_MOVE_MS
-        };
-        let had_time = had_time && (!rejoins || lock(&self.begun).is_some_and(rejoin_had_time));
+        let waited_ms = (starling_world::now() - lock(&self.state).began_ns) / 1_000_000;
+        let had_time = had_time && (!rejoins || waited_ms >= quiet_ms + budget::CALM_MOVE_MS);
         let is_calm = self.faults.effects_so_far().is_empty();
         // Replicas that are too many are kept for a while.
         if !is_calm || !had_time || plan.changes_copies() {
@@ -207,10 +162,10 @@ impl Changes {
     /// Says why the ring has not closed without the `faulty` nodes, whose faults do not end.
     async fn dead_end(&self, cluster: &Cluster, faulty: &[NodeNo]) -> Option<String> {
         let plan = &cluster.plan;
-        let (place, began_ns) = (*lock(&self.begun))?;
+        let State { begun, began_ns, .. } = *lock(&self.state);
         let waited_ms = (starling_world::now() - began_ns) / 1_000_000;
         // An earlier change is refused if its node died before it was made.
-        if place + 1 < plan.changes.len() || waited_ms < budget::RESCUE_MS {
+        if begun < plan.changes.len() || waited_ms < budget::RESCUE_MS {
             return None;
         }
         let asked = plan.node_numbers().into_iter().find(|node| !faulty.contains(node))?;
@@ -219,7 +174,7 @@ impl Changes {
         if ring.is_closed && !faulty.iter().any(|node| ring.owners.contains(node)) {
             return None;
         }
-        let heard = lock(&self.heard).clone();
+        let heard = lock(&self.state).heard.clone();
         Some(format!(
             "dead end: {} s after an operator asked to take {} out, the ring has not closed \
              without it: {heard}; {}",
@@ -229,33 +184,34 @@ impl Changes {
         ))
     }
 
-    /// Waits until all changes are made, all data has moved, and all nodes know it. Returns the
-    /// ring.
-    ///
-    /// # Errors
-    /// A sentence about what did not happen in time.
-    pub(super) async fn settled(&mut self, cluster: &Cluster) -> Result<Ring, String> {
+    /// Waits until the operators [are done](Self::is_done), or says what holds them up.
+    pub(super) async fn finish(&mut self, cluster: &Cluster) -> Result<(), String> {
         // Changes queue up during faults, and each waits for the one before. So each has its time.
-        let within = Duration::from_millis(budget::MOVE_MS);
-        let mut deadline = time::now() + within;
-        let last = loop {
-            if let Ok(last) = time::timeout_at(deadline, &mut self.made).await {
-                break last;
-            }
-            let began_ns = lock(&self.begun).map_or(0, |(_, began_ns)| began_ns);
-            let taken = Duration::from_nanos(starling_world::now() - began_ns);
-            if taken >= within {
-                let heard = lock(&self.heard).clone();
+        let within = budget::move_time(&cluster.plan);
+        let mut left = within;
+        while time::timeout(left, self.is_done.wait_for(|is_done| *is_done)).await.is_err() {
+            let taken = Duration::from_nanos(starling_world::now() - lock(&self.state).began_ns);
+            left = within.saturating_sub(taken);
+            if left.is_zero() {
+                let heard = lock(&self.state).heard.clone();
                 return Err(format!(
                     "an operator cannot change the ring in {} s without faults: {heard}; {}",
                     within.as_secs(),
                     progress(cluster).await,
                 ));
             }
-            deadline = time::now() + (within - taken);
-        };
-        let deadline = time::now() + within;
-        let last = last.unwrap_or_default();
+        }
+        Ok(())
+    }
+
+    /// Waits until all changes are made, all data has moved, and all nodes know it. Returns the
+    /// ring.
+    ///
+    /// # Errors
+    /// A sentence about what did not happen in time.
+    pub(super) async fn settled(&mut self, cluster: &Cluster) -> Result<Ring, String> {
+        self.finish(cluster).await?;
+        let deadline = time::now() + budget::move_time(&cluster.plan);
         loop {
             let mut rings = Vec::new();
             for node in cluster.plan.node_numbers() {
@@ -276,13 +232,8 @@ impl Changes {
             if late.is_none()
                 && let Some(ring) = newest.filter(|ring| ring.is_closed)
             {
-                lock(&self.seen).insert(ring.number, ring.clone());
-                // A voter may bring back a change that the operators have given up.
-                let has_skipped = last.count < cluster.plan.changes.len();
-                match last.is_undone(cluster, &self.faults).await || has_skipped {
-                    true => trace::add(events::SkippedFinalRingCheck { ring: ring.number }.pack()),
-                    false => cluster.note_owners().await?,
-                }
+                lock(&self.state).see(ring.clone());
+                cluster.note_owners().await?;
                 return Ok(ring);
             }
             if time::now() >= deadline {
@@ -297,7 +248,53 @@ impl Changes {
 
     /// The rings that were seen, in the order of their numbers.
     pub(super) fn take(&self) -> Vec<Ring> {
-        std::mem::take(&mut *lock(&self.seen)).into_values().collect()
+        std::mem::take(&mut lock(&self.state).seen).into_values().collect()
+    }
+}
+
+/// Makes the changes of the plan, one after the other.
+async fn make_all(
+    cluster: &Arc<Cluster>,
+    faults: &Arc<Faults>,
+    state: &Arc<Mutex<State>>,
+    start_ns: u64,
+) {
+    let (plan, mut ring) = (&cluster.plan, 0);
+    for (place, change) in plan.changes.iter().enumerate() {
+        time::sleep_until(time::Instant::from_nanos(start_ns + change.at_ms * 1_000_000)).await;
+        lock(state).begun = place + 1;
+        lock(state).began_ns = starling_world::now();
+        for node in
+            change.lost.iter().chain(change.remove.iter().filter(|_| plan.may_lose_voters()))
+        {
+            faults.await_given_up(*node);
+        }
+        let (autojoin, least) = (is_autojoin(plan, change), ring);
+        let making = async {
+            if autojoin && place > 0 {
+                restart_when_out(cluster, &change.join, least).await;
+                lock(state).began_ns = starling_world::now();
+            }
+            make((cluster, faults), change, least, state).await
+        };
+        let repeating = restart_after_restores(cluster, faults, &change.join, least);
+        ring = tokio::select! {
+            biased;
+            ring = making => ring,
+            never = repeating, if autojoin => match never {},
+        };
+        lock(state).is_overdue = false;
+        trace::add(events::RingChanged { ring, joined: change.join.len() }.pack());
+        for option in plan.extras.options_of(change) {
+            trace::add(match option.what {
+                Adjustment::Weight(_) => events::RingWeight { ring }.pack(),
+                Adjustment::Zone(_) => events::RingZone { ring }.pack(),
+                Adjustment::Replace(_) => events::RingReplace { ring }.pack(),
+            });
+        }
+        if autojoin {
+            trace::add(events::RingAutojoin { ring }.pack());
+        }
     }
 }
 
@@ -345,6 +342,9 @@ async fn restart_when_out(cluster: &Arc<Cluster>, nodes: &[NodeNo], left: u64) {
 
 /// What the first node says of the change.
 async fn progress(cluster: &Cluster) -> String {
+    if cluster.plan.changes.is_empty() {
+        return "the plan has no ring change".to_owned();
+    }
     progress_at(cluster, NodeNo(1)).await
 }
 
@@ -364,12 +364,13 @@ async fn progress_at(cluster: &Cluster, node: NodeNo) -> String {
 }
 
 /// Notes each ring that `node` has.
-async fn watch(node: NodeNo, cluster: Arc<Cluster>, seen: Arc<Mutex<BTreeMap<u64, Ring>>>) {
+async fn watch(node: NodeNo, cluster: Arc<Cluster>, state: Arc<Mutex<State>>) {
     loop {
-        let newest = lock(&seen).keys().last().copied().unwrap_or(0);
+        let newest = lock(&state).seen.keys().last().copied().unwrap_or(0);
+        let newest = newest.saturating_sub(lock(&state).offset);
         // A node that is down is asked again later.
         if let Ok(Some(ring)) = cluster.ring(node, newest).await {
-            lock(&seen).entry(ring.number).or_insert(ring);
+            lock(&state).see(ring);
         }
         time::sleep(LOOK_EVERY).await;
     }
@@ -381,7 +382,7 @@ async fn make(
     (cluster, faults): (&Arc<Cluster>, &Arc<Faults>),
     change: &RingChange,
     least: u64,
-    heard: &Arc<Mutex<String>>,
+    state: &Arc<Mutex<State>>,
 ) -> u64 {
     let nodes: Vec<SocketAddr> =
         cluster.plan.node_numbers().into_iter().map(|node| cluster.http_address(node)).collect();
@@ -392,10 +393,10 @@ async fn make(
         let operator = cluster.ring_operator(place);
         let (cluster, faults) = (Arc::clone(cluster), Arc::clone(faults));
         nodes.rotate_left(asked.index());
-        let heard = Arc::clone(heard);
+        let state = Arc::clone(state);
         machine::start(operator, move || async move {
             // An error says that the run is over.
-            tell.send(insist((&cluster, &faults), &nodes, &change, least, &heard).await).ok();
+            tell.send(insist((&cluster, &faults), &nodes, &change, least, &state).await).ok();
         });
         operators.push(told);
     }
@@ -412,13 +413,12 @@ async fn insist(
     nodes: &[SocketAddr],
     change: &RingChange,
     least: u64,
-    heard: &Mutex<String>,
+    state: &Mutex<State>,
 ) -> u64 {
     let mut change = change.clone();
     let mut refused_up = 0;
-    // Since when `--lost` has been possible, and whether that was ever long enough. Then the
-    // cluster has no excuse, even if the nodes are back by now.
-    let (mut possible_ns, mut was_due) = (starling_world::now(), false);
+    // Since when `--lost` has been possible.
+    let mut possible_ns = starling_world::now();
     for address in nodes.iter().cycle() {
         match attempt(cluster, *address, &change, least).await {
             Ok(ring) => return ring,
@@ -427,15 +427,19 @@ async fn insist(
                 if needs_another_node(&change, &why) {
                     possible_ns = starling_world::now();
                 }
-                *lock(heard) = format!("{address} said: {why}");
+                lock(state).heard = format!("{address} said: {why}");
             }
         }
         let now_ns = starling_world::now();
         if !are_alone_down(cluster, faults, &change.lost, possible_ns) {
             possible_ns = now_ns;
         }
-        was_due |= now_ns - possible_ns > budget::down_within_ns(&cluster.plan) + LOST_WITHIN_NS;
-        if refused_up > UP_MAX && !was_due && change.remove.len() + change.lost.len() > 0 {
+        lock(state).is_overdue |=
+            now_ns - possible_ns > budget::down_within_ns(&cluster.plan) + LOST_WITHIN_NS;
+        if refused_up > UP_MAX
+            && !lock(state).is_overdue
+            && change.remove.len() + change.lost.len() > 0
+        {
             // It is back, or was never gone.
             trace::add(events::SkippedRemoval.pack());
             change.leave.append(&mut change.remove);
@@ -451,12 +455,14 @@ fn needs_another_node(change: &RingChange, refusal: &Refusal) -> bool {
     change.join.len() < change.lost.len() && refusal.remedy == Some(Remedy::Join)
 }
 
-/// True if the `lost` nodes are down, and no fault was on another node or a link since `from_ns`.
+/// True if the `lost` nodes are down, no other one has lost its directory, and no fault was on
+/// another node or a link since `from_ns`.
 fn are_alone_down(cluster: &Cluster, faults: &Faults, lost: &[NodeNo], from_ns: u64) -> bool {
     let is_down = |node: &NodeNo| !machine::is_running(cluster.node_machine(*node));
     let is_theirs = |d: &Disturbance| lost.iter().any(|node| d.fault == d.fault.what.on(*node));
     !lost.is_empty()
         && lost.iter().all(is_down)
+        && faults.replaced_since(0).iter().all(|node| lost.contains(node))
         && faults.effects_since(from_ns).iter().all(is_theirs)
 }
 
@@ -640,10 +646,16 @@ async fn ask(client: &mut Caller, request: Request) -> Result<Value, Refusal> {
 }
 
 impl Cluster {
-    /// Writes the storage nodes and the voters of n1's ring into the trace.
-    async fn note_owners(&self) -> Result<(), String> {
+    /// The storage nodes and the voters of n1's ring.
+    async fn owners(&self) -> Result<(BTreeMap<NodeNo, Placement>, Vec<NodeNo>), String> {
         let (answer, answered) = oneshot::channel();
         let (owners, voters) = self.ask(NodeNo(1), Question::Owners(answer), answered).await?;
+        Ok((owners.into_iter().collect(), voters))
+    }
+
+    /// Writes the storage nodes and the voters of n1's ring into the trace.
+    async fn note_owners(&self) -> Result<(), String> {
+        let (owners, voters) = self.owners().await?;
         for voter in voters {
             trace::add(events::FinalVoter { node: voter }.pack());
         }
@@ -686,19 +698,5 @@ mod tests {
         assert!(needs_another_node(&change(1), refusal));
         assert!(!needs_another_node(&change(2), refusal));
         assert!(!needs_another_node(&change(1), &Refusal::because("no node is free")));
-    }
-
-    #[test]
-    fn a_change_may_be_lost_only_with_most_voters_of_an_earlier_ring() {
-        let mut plan = Plan::from_json(include_str!("canonical.json")).unwrap();
-        plan.nodes = vec![plan.nodes[0].clone(); 3];
-        let join = |node| RingChange { join: vec![NodeNo(node)], ..RingChange::default() };
-        plan.changes = vec![join(4), join(5)];
-        let may_be_lost = |replaced: &[u32]| {
-            let replaced = replaced.iter().copied().map(NodeNo).collect();
-            Made { count: 2, ..Made::default() }.has_lost_voters(&plan, &replaced)
-        };
-        assert!(may_be_lost(&[1, 2]));
-        assert!(!may_be_lost(&[1, 4, 5]));
     }
 }

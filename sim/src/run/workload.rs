@@ -146,13 +146,25 @@ impl run::Workload for Workload {
     }
 
     fn recovery(&mut self) -> Option<BoxFuture<'_, ()>> {
-        if !self.plan.core_lacks_a_seed() {
+        let Self { plan, cluster, changes, late, .. } = self;
+        let disaster = changes.as_mut().filter(|all| !plan.is_within_budget() && !all.is_done());
+        if disaster.is_none() && !plan.core_lacks_a_seed() {
             return None;
         }
-        Some(Box::pin(async { self.late.extend(core::gather(&self.cluster).await.err()) }))
+        Some(Box::pin(async {
+            cluster.upgrade().await;
+            let recovered = match disaster {
+                Some(changes) => changes.finish(cluster).await,
+                None => core::gather(cluster).await,
+            };
+            late.extend(recovered.err());
+        }))
     }
 
     async fn with_core(&mut self) {
+        if !self.late.is_empty() {
+            return;
+        }
         let _pauses = core::hold_pauses(&self.cluster);
         let from_ns = starling_world::now();
         self.join_clients().await;

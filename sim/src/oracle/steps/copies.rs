@@ -65,13 +65,13 @@ fn verified(
     let placement = Placement::of(evidence, key, step.node, (step.at_ns, step.at_ns));
     let is_arriving = !placement.fixed.contains(&step.node);
     let moving = placement.moving.saturating_sub(is_arriving.into());
-    found.count_many(COMPARED, Some("replica-moves"), moving);
+    found.count_many(COMPARED, Some(placement.reason), moving);
     for peers in placement.peers(evidence, step.node) {
         let (homes, moves, whom) = match peers {
             Peers::Local(home) => (vec![home], false, ""),
             Peers::Remote(homes) => (homes, placement.moving > 0, "the datacenter of "),
         };
-        if found.count(COMPARED, moves.then_some("replica-moves"))
+        if found.count(COMPARED, moves.then_some(placement.reason))
             && !homes.iter().any(&is_compared)
             && (homes.iter().any(|home| is(home, Health::Up))
                 || homes.iter().all(|home| is(home, Health::Unreachable)))

@@ -40,7 +40,7 @@ pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
         let delay = |node: &NodeNo| CROSSINGS * delay_ns(evidence, write.node, *node);
         let local_ns = write.at_ns + LOCAL_NS + local.iter().map(delay).max().unwrap_or(0);
         let placement = Placement::of(evidence, write.key, write.node, (write.at_ns, local_ns));
-        found.count_many(COPY_OR_HINT, Some("replica-moves"), placement.moving);
+        found.count_many(COPY_OR_HINT, Some(placement.reason), placement.moving);
         for peers in placement.peers(evidence, write.node) {
             let (until_ns, asked) = match &peers {
                 Peers::Local(_) => (local_ns, &local[..]),
@@ -87,7 +87,7 @@ fn exemption(
     let leaves = placement.moving > 0 && !placement.fixed.contains(&node);
     first_of([
         (ends_before(evidence, until_ns), "run-ended"),
-        (placement.is_resizing || leaves, "replica-moves"),
+        (placement.is_resizing || leaves, placement.reason),
         // A pause that ended with this write does not count.
         (is_impaired(evidence, node, at_ns + 1, until_ns), "node-fault"),
         (evidence.limit_reached(node, at_ns, until_ns), "limit-reached"),

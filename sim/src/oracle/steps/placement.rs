@@ -3,6 +3,7 @@
 use crate::history::{KeyIndex, Ring};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
+use crate::oracle::disaster;
 
 /// The home replicas of a key, in all rings that a node may have used in some time.
 #[derive(Default)]
@@ -11,6 +12,8 @@ pub(super) struct Placement {
     pub(super) fixed: Vec<NodeNo>,
     /// The number of other replicas.
     pub(super) moving: u64,
+    /// Their exemption.
+    pub(super) reason: &'static str,
     /// The least number of replicas in the node's datacenter.
     pub(super) local_min: usize,
     /// True if N may be changing, which concerns every partition.
@@ -24,12 +27,14 @@ impl Placement {
         node: NodeNo,
         (from_ns, to_ns): (u64, u64),
     ) -> Self {
-        let at = key.0 as usize;
+        let (at, reason) = (key.0 as usize, "replica-moves");
         let is_local = |home: &NodeNo| datacenter(evidence, *home) == datacenter(evidence, node);
         let Some(info) = evidence.history.keys.get(at) else { return Self::default() };
         if evidence.rings.seen.is_empty() && !evidence.rules.n_changes {
             let local_min = info.homes.iter().filter(|home| is_local(home)).count();
-            return Self { fixed: info.homes.clone(), local_min, ..Self::default() };
+            return Self { fixed: info.homes.clone(), local_min, reason, ..Self::default() };
+        } else if let Some(reason) = disaster::exemption(evidence, from_ns, to_ns) {
+            return Self { moving: info.homes.len() as u64, reason, ..Self::default() };
         }
         let rings = between(evidence, ring_of(evidence, node, from_ns), newest(evidence, to_ns));
         let tables = || rings.iter().map(|ring| &ring.holders[at]);
@@ -41,6 +46,7 @@ impl Placement {
         Self {
             moving: (replicas - fixed.len()) as u64,
             fixed,
+            reason,
             local_min: local.min().unwrap_or(0),
             is_resizing: evidence.rules.n_changes && !matches!(rings, [ring] if ring.is_closed),
         }

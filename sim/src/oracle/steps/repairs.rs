@@ -61,7 +61,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
         let both = [node, home];
         let why = first_of([
             (evidence.kept.is_none() || ends_before(evidence, until_ns), "run-ended"),
-            (placement.is_resizing || !placement.fixed.contains(&home), "replica-moves"),
+            (placement.is_resizing || !placement.fixed.contains(&home), placement.reason),
             (protocol.has_fences && is_behind, "older-ring"),
             (both.iter().any(|at| is_impaired(evidence, *at, from_ns, until_ns)), "node-fault"),
             (evidence.link_disturbed(node, home, from_ns, until_ns), "link-fault"),

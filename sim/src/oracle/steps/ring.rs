@@ -7,8 +7,6 @@
 //! 2. a ring that was decided by half of the voters or fewer;
 //! 3. a node that asks one node for a replica again and again, and never the one that still has it.
 //!
-//! Exemption `voter-lost-state`: A voter has lost its Paxos state.
-//!
 //! Exemption `no-holder`: A replica of the partition was being handed over, or its holder was down,
 //! or was removed and had not learned of that.
 
@@ -20,7 +18,7 @@ use crate::history::{Did, Step, Vote};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::protocol::Noted;
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Ledger, disaster};
 
 /// A replica is given away only to a node with an equal copy.
 const COPIED: Check = Check::safety(10, "copy-before-hand-over");
@@ -54,21 +52,12 @@ fn moved_early(evidence: &Observed, found: &mut Ledger) {
 /// Applies rule 2.
 fn decided_early(evidence: &Observed, found: &mut Ledger) {
     let mut accepted: BTreeMap<u64, BTreeSet<NodeNo>> = BTreeMap::new();
-    let mut lost: BTreeSet<u64> = BTreeSet::new();
     for step in &evidence.steps {
-        if let Did::Vote { after, vote } = step.what {
-            match vote {
-                Vote::Accepted => {
-                    accepted.entry(after).or_default().insert(step.node);
-                }
-                Vote::Lost => {
-                    lost.insert(after);
-                }
-                Vote::Other => {}
-            }
+        if let Did::Vote { after, vote: Vote::Accepted } = step.what {
+            accepted.entry(after).or_default().insert(step.node);
         } else if let Did::Decide { after, voters } = step.what {
             let accepted = accepted.get(&after).map_or(0, BTreeSet::len);
-            let why = lost.contains(&after).then_some("voter-lost-state");
+            let why = disaster::exemption(evidence, step.at_ns, step.at_ns);
             if found.count(MAJORITY, why) && 2 * accepted as u64 <= voters {
                 let words = format!("counts a ring as decided by {accepted} of {voters} voters");
                 report(found, MAJORITY, step, &words);
@@ -103,6 +92,7 @@ fn not_found(evidence: &Observed, found: &mut Ledger) {
         };
         let is_behind = ring_of(evidence, node, row[0].at_ns) < newest(evidence, to_ns);
         let why = first_of([(is_behind, "older-ring"), (is_vacant, "no-holder")]);
+        let why = why.or(disaster::exemption(evidence, from_ns, to_ns));
         if found.count(HOLDER_FOUND, why) && row.len() > IN_VAIN_MAX {
             let words = "asks only the node that a replica moves to, and not the one that has it";
             report(found, HOLDER_FOUND, last, words);

@@ -36,7 +36,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
             let placement = Placement::of(evidence, key, note.node, (from_ns, note.at_ns));
             let lacks = |home: &&_| !confirmed.contains(&(key, digest, **home));
             let missing = placement.fixed.iter().find(lacks);
-            found.count_many(CONFIRMED, Some("replica-moves"), placement.moving);
+            found.count_many(CONFIRMED, Some(placement.reason), placement.moving);
             found.count_many(CONFIRMED, None, placement.fixed.len() as u64);
             if let Some(home) = missing {
                 let key = name(evidence, key);

@@ -5,7 +5,6 @@ use crate::history::{Effect, Held, Kept, KeyIndex, Removed, Ring, RingTaken, Val
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::data::{Clock, Notes, Spread};
-use crate::observed::removals::Unheard;
 use crate::oracle::judge_observed;
 
 /// A history of five nodes with correct clocks, in which no fallback replied.
@@ -250,9 +249,6 @@ fn a_removed_node_may_answer_only_sloppy_reads_of_one_replica() {
         run.rings.removed =
             vec![Removed { node: NodeNo(3), from_ns: 90 * MS, heard_ns: heard_ms * MS }];
         assert_eq!(verdict(&run, "stale-read"), expected, "{read}");
-        let Removed { node, from_ns, heard_ns } = run.rings.removed.remove(0);
-        run.removals.unheard = vec![Unheard { node, from_ns, until_ns: heard_ns }];
-        assert_eq!(verdict(&run, "stale-read"), expected, "{read}, never heard");
     }
 }
 
@@ -346,33 +342,26 @@ fn the_ack_of_a_removed_node_is_lost_only_until_the_others_refuse_it() {
     }
 }
 
-/// From this time on, the ring of n3 lists a removal of n1, which never hears of it.
-fn remove_unheard(run: &mut Observed, from_ms: u64) {
-    let (node, from_ns) = (NodeNo(1), from_ms * MS);
-    run.rings.taken.push(RingTaken { node: NodeNo(3), number: 2, digest: 2, at_ns: from_ns });
-    run.removals.lists.insert(2, [(node, 2)].into());
-    run.removals.unheard.push(Unheard { node, from_ns, until_ns: 800 * MS });
-}
-
 #[test]
-fn an_unheard_removal_undoes_one_ack_and_only_for_reads_under_its_ring() {
-    for (damaged, asked, from_ms, expected) in [
-        (2, 3, 605, "data-lost"),
-        (2, 3, 615, "violation"),
-        (2, 4, 605, "violation"),
-        (1, 3, 605, "violation"),
+fn a_disaster_exempts_only_the_reads_that_span_it_and_never_the_final_one() {
+    for (from_ms, to_ms, expected) in [
+        (610, 800, "disaster"),
+        (611, 800, "violation"),
+        (0, 100, "disaster"),
+        (0, 99, "violation"),
     ] {
-        let mut run = missed(&[(200, Effect::Damaged, damaged)]);
-        run.history.ops[1].node = NodeNo(asked);
-        remove_unheard(&mut run, from_ms);
-        assert_eq!(verdict(&run, "stale-read"), expected, "n{damaged} n{asked} {from_ms}");
+        let mut run = missed(&[]);
+        run.disaster = Some(from_ms * MS..to_ms * MS);
+        assert_eq!(verdict(&run, "stale-read"), expected, "{from_ms} to {to_ms}");
         assert_eq!(verdict(&run, "lost-write"), "violation");
     }
 }
 
 #[test]
-fn a_replica_stays_intact_unless_it_takes_the_ring_that_moves_it() {
-    for (taker, expected) in [(4, "violation"), (3, "data-lost")] {
+fn a_replica_stays_intact_unless_it_takes_the_ring_that_moves_it_before_a_loss() {
+    for (taker, at_ms, expected) in
+        [(4, 250, "violation"), (3, 250, "data-lost"), (3, 700, "violation")]
+    {
         let mut run = missed(&[(200, Effect::Damaged, 1), (300, Effect::Damaged, 2)]);
         let stored = vec![(NodeNo(3), 150 * MS)];
         let write = Spread { minted_ns: 102 * MS, stamp_ns: None, stored };
@@ -383,7 +372,7 @@ fn a_replica_stays_intact_unless_it_takes_the_ring_that_moves_it() {
             run.rings.seen.push(Ring { number, is_closed: true, owners, holders });
         }
         run.rings.taken =
-            vec![RingTaken { node: NodeNo(taker), number: 2, digest: 0, at_ns: 700 * MS }];
+            vec![RingTaken { node: NodeNo(taker), number: 2, digest: 0, at_ns: at_ms * MS }];
         assert_eq!(verdict(&run, "lost-write"), expected, "n{taker}");
     }
 }
@@ -425,18 +414,8 @@ fn a_lower_replication_factor_leaves_fewer_copies_to_lose() {
         run.rings.taken =
             vec![RingTaken { node: NodeNo(1), number: 2, digest: 0, at_ns: 200 * MS }];
         assert_eq!(verdict(&run, "lost-write"), expected, "{homes:?}");
-        assert_eq!(
-            verdict(&run, "stale-read"),
-            expected.replace("data-lost", "disaster"),
-            "{homes:?}"
-        );
-        run.terms.has_budget = true;
-        assert_eq!(verdict(&run, "stale-read"), "violation", "the plan is within the budget");
-        run.terms.has_budget = false;
-        run.rings.taken[0].at_ns = 611 * MS;
-        assert_eq!(verdict(&run, "stale-read"), "violation", "N falls after the read");
-        (run.rings.taken[0].at_ns, run.rings.seen[1]) = (200 * MS, ring(2, &[2]));
-        assert_eq!(verdict(&run, "stale-read"), "violation", "the copy that stays is intact");
+        run.find_disaster();
+        assert_eq!(verdict(&run, "stale-read"), expected.replace("data-lost", "disaster"));
     }
 }
 

@@ -138,8 +138,8 @@ fn the_final_ring_is_what_operators_asked_for() {
 #[test]
 fn a_ring_is_forgotten_only_beyond_the_budget_and_with_half_of_its_voters() {
     for (wiped, at_ms, has_budget, expected) in [
-        (2, 100, false, "disaster"),
-        (2, 99, false, "violation"),
+        (2, 200, false, "disaster"),
+        (2, 201, false, "violation"),
         (1, 100, false, "violation"),
         (2, 100, true, "violation"),
     ] {
@@ -149,13 +149,16 @@ fn a_ring_is_forgotten_only_beyond_the_budget_and_with_half_of_its_voters() {
         run.disturbances =
             (1..=wiped).map(|at| during(0, at_ms, Effect::RolledBack.on(node(at)))).collect();
         run.terms.has_budget = has_budget;
-        run.operator.final_ring = [(NodeNo(1), Placement { vnodes: 8, zone: 1 })].into();
-        run.operator.final_voters = [NodeNo(1)].into();
-        for check in ["one-ring-per-number", "ring-change"] {
-            assert_eq!(super::data::verdict(&run, check), expected, "{check}: {wiped} at {at_ms}");
-        }
-        (run.rings.taken[1].node, run.rings.taken[1].digest) = (NodeNo(3), 0);
-        assert_eq!(verdict(&run, "ring-change"), "violation", "n3 has kept the ring");
+        run.find_disaster();
+        let verdict = |run: &Observed| super::data::verdict(run, "one-ring-per-number");
+        assert_eq!(verdict(&run), expected, "{wiped} at {at_ms}");
+        run.datacenters = vec![1; 2];
+        run.rings.taken.push(RingTaken { node: NodeNo(3), number: 2, digest: 1, at_ns: 400 * MS });
+        let mut split = run.clone();
+        run.recover(300 * MS, 2, 1);
+        assert_eq!(verdict(&run), expected, "the recovered ring may have an old number");
+        split.recover(300 * MS, 2, 0);
+        assert_eq!(verdict(&split), "violation", "a rival after the recovery");
     }
 }
 

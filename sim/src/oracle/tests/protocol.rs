@@ -9,7 +9,6 @@ use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::network::Incident;
 use crate::observed::protocol::{Note, Noted, Probe};
-use crate::observed::removals::Unheard;
 use crate::oracle::judge_observed;
 
 const KEY: KeyIndex = KeyIndex(0);
@@ -321,10 +320,9 @@ fn a_request_finds_a_holder_if_there_is_one() {
     let judge = |observed| verdict("holder-found", &observed);
     assert_eq!(judge(faulty(missed(30_000), Effect::Down, 5, 30_000)), FAILS);
     assert_eq!(judge(missed(20_010)), "no-holder");
-    for (until_ms, expected) in [(25_000, "no-holder"), (10_000, FAILS)] {
+    for (until_ms, expected) in [(25_000, "disaster"), (10_000, FAILS)] {
         let mut observed = missed(30_000);
-        let node = observed.rings.held[0].node;
-        observed.removals.unheard = vec![Unheard { node, from_ns: 0, until_ns: until_ms * MS }];
+        observed.disaster = Some(0..until_ms * MS);
         assert_eq!(judge(observed), expected);
     }
     assert_eq!(judge(moving(missed(30_000), 2, 20_010, 25_000)), "older-ring");
@@ -345,18 +343,17 @@ fn a_removed_node_is_exempt_only_from_its_removal_on() {
 }
 
 #[test]
-fn a_node_that_never_hears_of_its_removal_is_exempt_only_while_a_ring_lists_that() {
-    for (node, from_ms, until_ms, expected) in [
-        (1, 600, 900, "removed-node"),
-        (1, 601, 900, FAILS),
-        (1, 600, 899, FAILS),
-        (3, 600, 900, FAILS),
-    ] {
+fn a_replica_has_one_holder_before_and_after_a_disaster() {
+    for (from_ms, until_ms, expected) in
+        [(600, 900, "disaster"), (601, 900, FAILS), (600, 899, FAILS)]
+    {
         let mut observed = cluster();
         observed.rings.held = vec![held(1, 0, 9_000), held(2, 600, 900)];
-        observed.removals.unheard =
-            vec![Unheard { node: NodeNo(node), from_ns: from_ms * MS, until_ns: until_ms * MS }];
-        assert_eq!(verdict("one-holder", &observed), expected, "n{node} {from_ms} {until_ms}");
+        observed.disaster = Some(from_ms * MS..until_ms * MS);
+        assert_eq!(verdict("one-holder", &observed), expected, "{from_ms} {until_ms}");
+        let same = |node| RingTaken { node: NodeNo(node), number: 2, digest: 7, at_ns: 0 };
+        observed.rings.taken = vec![same(1), same(2)];
+        assert_eq!(verdict("one-holder", &observed), FAILS, "both have the same ring");
     }
 }
 

@@ -263,22 +263,24 @@ impl Faults {
         Ok(losses)
     }
 
+    /// Fails unless all copies are verified and handed off.
+    pub(in crate::run) async fn have_recovered(&self) -> Result<(), String> {
+        for node in self.plan.node_numbers() {
+            if self.cluster.has_unverified(node).await != Ok(false) {
+                return Err(format!("{node} does not verify its copy in time"));
+            } else if !self.files(node, |name| name == "recovery").is_empty() {
+                return Err(format!("{node} does not end its recovery in time"));
+            }
+        }
+        Ok(())
+    }
+
     /// Waits until all copies are verified and handed off.
     /// Returns the round that a read of each key shows.
     async fn read_restored(&self, place: usize, lives: &[Life]) -> Result<Vec<Option<u8>>, String> {
         // An older image learns of its age from the first connection.
         time::sleep(Duration::from_secs(3)).await;
-        self.until_done(|| async {
-            for node in self.plan.node_numbers() {
-                if self.cluster.has_unverified(node).await != Ok(false) {
-                    return Err(format!("{node} does not verify its copy in time"));
-                } else if !self.files(node, |name| name == "recovery").is_empty() {
-                    return Err(format!("{node} does not end its recovery in time"));
-                }
-            }
-            Ok(())
-        })
-        .await?;
+        self.until_done(|| self.have_recovered()).await?;
         let mut shown = Vec::new();
         for (at, life) in lives.iter().enumerate() {
             if self.has_remote_replicas() {

@@ -64,7 +64,7 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
 }
 
 /// The storage nodes after all changes. A node joins with the weight and zone of its own file.
-fn wanted_ring(plan: &Scenario) -> BTreeMap<NodeNo, Placement> {
+pub(in crate::run) fn wanted_ring(plan: &Scenario) -> BTreeMap<NodeNo, Placement> {
     let configured = |node: &NodeNo| {
         (*node, Placement { vnodes: plan.settings.vnodes, zone: plan.nodes[node.index()].zone })
     };

@@ -34,7 +34,7 @@ fn wiped(node: u32) -> Step {
 
 /// Three nodes have the first ring. The `steps` come at the times 10, 20, and so on.
 #[track_caller]
-fn check(steps: &[Step], heard: &[(u64, u64)], unheard: &[(u64, u64)]) {
+fn check(steps: &[Step], heard: &[(u64, u64)], forgotten: &[u64]) {
     let (mut run, mut discards) = (Observed::default(), BTreeSet::new());
     run.removals.lists = [(REMOVES, [(N2, 2)].into()), (AGAIN, [(N2, 5)].into())].into();
     let founding = (1..=3).map(|node| (1, takes(node, FIRST)));
@@ -55,8 +55,7 @@ fn check(steps: &[Step], heard: &[(u64, u64)], unheard: &[(u64, u64)]) {
     record(&mut run, &discards);
     let found: Vec<_> = run.rings.removed.iter().map(|r| (r.from_ns, r.heard_ns)).collect();
     assert_eq!(found, heard);
-    let found: Vec<_> = run.removals.unheard.iter().map(|r| (r.from_ns, r.until_ns)).collect();
-    assert_eq!(found, unheard);
+    assert_eq!(run.removals.forgotten_ns.as_slice(), forgotten);
     assert_eq!(run.disturbances.len(), faults + heard.len());
 }
 
@@ -83,10 +82,10 @@ fn a_restored_node_is_removed_again_only_if_it_gives_its_data_up() {
 }
 
 #[test]
-fn an_unheard_removal_ends_with_the_last_ring_that_lists_it() {
+fn a_removal_that_never_reaches_its_node_is_forgotten() {
     let steps = [takes(1, REMOVES), takes(3, REMOVES), wiped(1), wiped(3), takes(2, RIVAL)];
-    check(&steps, &[], &[(10, 40)]);
-    check(&steps[..3], &[], &[(10, u64::MAX)]);
+    check(&steps, &[], &[10]);
+    check(&steps[..3], &[], &[10]);
 }
 
 #[test]
@@ -102,8 +101,8 @@ fn the_final_read_is_checked_after_a_forgotten_removal() {
     let finished = run_version(&Scenario::from_json(text).unwrap(), Keeping::Nothing, None);
     assert_eq!(finished.report.verdict, Verdict::Ok);
     let run = &finished.remains.driven.evidence;
-    assert!(matches!(run.removals.unheard[..], [Unheard { node: N2, .. }]));
+    assert!(run.removals.forgotten_ns.is_some());
     let (ledger, _) = crate::oracle::judge_observed(run).unwrap();
-    assert_eq!(ledger.cases_of("stale-read", Some("data-lost")), 1);
+    assert_eq!(ledger.cases_of("stale-read", Some("disaster")), 1);
     assert_eq!(ledger.cases_of("lost-write", None), 1);
 }
