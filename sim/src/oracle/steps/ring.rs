@@ -4,7 +4,7 @@
 //! **Accuses**
 //!
 //! 1. a node that gives a replica away, and no other one asked for it with an equal copy;
-//! 2. a ring that was decided by half of the voters or fewer;
+//! 2. a ring that was decided by too few voters;
 //! 3. a node that asks one node for a replica again and again, and never the one that still has it.
 //!
 //! Exemption `no-holder`: A replica of the partition was being handed over, or its holder was down,
@@ -22,7 +22,8 @@ use crate::oracle::{Check, Ledger, disaster};
 
 /// A replica is given away only to a node with an equal copy.
 const COPIED: Check = Check::safety(10, "copy-before-hand-over");
-/// A majority has voted for each ring that is decided.
+/// A majority has voted for each ring that is decided, or half of the voters if the other half
+/// have said that they lost their promises.
 const MAJORITY: Check = Check::safety(10, "majority-decides");
 /// A request that misses a replica does not ask the same node four times in a row.
 const HOLDER_FOUND: Check = Check::liveness(7, "holder-found");
@@ -52,16 +53,18 @@ fn moved_early(evidence: &Observed, found: &mut Ledger) {
 /// Applies rule 2.
 fn decided_early(evidence: &Observed, found: &mut Ledger) {
     let mut accepted: BTreeMap<u64, BTreeSet<NodeNo>> = BTreeMap::new();
+    let mut lost: BTreeMap<u64, BTreeSet<NodeNo>> = BTreeMap::new();
     for step in &evidence.steps {
         if let Did::Vote { after, vote: Vote::Accepted } = step.what {
             accepted.entry(after).or_default().insert(step.node);
+        } else if let Did::Vote { after, vote: Vote::Lost } = step.what {
+            lost.entry(after).or_default().insert(step.node);
         } else if let Did::Decide { after, voters } = step.what {
-            let accepted = accepted.get(&after).map_or(0, BTreeSet::len);
-            let why = disaster::exemption(evidence, step.at_ns, step.at_ns);
-            if found.count(MAJORITY, why) && 2 * accepted as u64 <= voters {
-                let words = format!("counts a ring as decided by {accepted} of {voters} voters");
-                report(found, MAJORITY, step, &words);
-            }
+            let [accepted, lost] =
+                [&accepted, &lost].map(|all| all.get(&after).map_or(0, BTreeSet::len) as u64);
+            let is_enough = 2 * accepted > voters || 2 * accepted.min(lost) == voters;
+            let words = format!("counts a ring as decided by {accepted} of {voters} voters");
+            require(found, MAJORITY, is_enough, step, &words);
         }
     }
 }

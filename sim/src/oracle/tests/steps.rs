@@ -83,6 +83,12 @@ fn a_vote_is_synced_and_a_majority_decides() {
     assert_eq!(decided(&[1, 2], 3), NONE);
     assert_eq!(decided(&[1, 2], 4), [10]);
     assert_eq!(decided(&[1, 1], 2), [10], "one node votes twice");
+    let lost = |node| (node, Did::Vote { after: 4, vote: Vote::Lost });
+    let beside_lost = |voters| {
+        judged(&[sync, accept(1), lost(2), lost(3), (1, Did::Decide { after: 4, voters })])
+    };
+    assert_eq!(beside_lost(2), NONE);
+    assert_eq!(beside_lost(3), [10], "the lost voters may have been a majority");
 }
 
 #[test]
