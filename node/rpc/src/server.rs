@@ -228,6 +228,7 @@ impl Server {
             };
             match accepted {
                 Ok((stream, addr)) => tasks.extend(self.start(stream, addr)),
+                Err(_) if starling_runtime::mutant("accept-error-ends-the-listener") => break,
                 Err(error) => {
                     tracing::warn!("cannot accept a connection, trying again: {error}");
                     time::sleep(ACCEPT_RETRY).await;

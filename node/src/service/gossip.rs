@@ -435,6 +435,7 @@ impl Inner {
                     self.tick_moved.notify_one();
                     self.carry_out(effects).await;
                 }
+                Err(_) if mutant("receive-error-ends-gossip") => return,
                 Err(error) => {
                     // Mostly the answer to an earlier datagram, to a port that is closed now.
                     tracing::debug!(%error, "cannot receive gossip");
@@ -501,6 +502,9 @@ impl Inner {
         for (to, datagram) in effects.datagrams {
             if let Err(error) = self.socket.send_to(&datagram, to).await {
                 tracing::debug!(%to, %error, "cannot send gossip");
+                if mutant("send-error-ends-gossip") {
+                    self.stop.notify_one();
+                }
             }
         }
     }

@@ -168,6 +168,7 @@ const FEATURES: &[Feature] = features! {
       8 Faults    false addresses::black_hole,
      15 Rough     false addresses::inspections,
      50 Rough     false races::replace_in_hand_over,
+     10 Faults    false fault::socket_errors,
 };
 
 /// The loads of seeds, with their weights. A seed with the load 0 has only incidents.

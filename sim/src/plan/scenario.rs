@@ -30,10 +30,12 @@ pub(crate) const MIDDLEBOXES: [starling_harness::Fault; 4] = {
     [ConnectionReset, AcceptAndClose, IdleDrop, StalledConnection]
 };
 
-/// And those of addresses, DNS and packet sizes.
-pub(crate) const ROUTING: [starling_harness::Fault; 5] = {
-    use starling_harness::Fault::{DnsDown, MtuBlackHole, NewAddress, SlowDns, StaleDns};
-    [NewAddress, SlowDns, DnsDown, StaleDns, MtuBlackHole]
+/// And those of addresses, DNS, packet sizes and sockets.
+pub(crate) const ROUTING: [starling_harness::Fault; 6] = {
+    use starling_harness::Fault::{
+        DnsDown, MtuBlackHole, NewAddress, SlowDns, SocketErrors, StaleDns,
+    };
+    [NewAddress, SlowDns, DnsDown, StaleDns, MtuBlackHole, SocketErrors]
 };
 
 /// A [`Plan`] with all further fields of its file. This is what `cargo sim` draws, runs and saves.

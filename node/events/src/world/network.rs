@@ -42,6 +42,7 @@ crate::events! {
     DatagramTooLarge { to: u32, bytes: usize } "sends a datagram that is too large";
     DatagramToClosedPort { port: u16 } "drops a datagram: port {port} is closed";
     DatagramQueueFull { port: u16 } "drops a datagram: the queue of port {port} is full";
+    SocketCallFailed { errno: u32 } "has a socket call fail with error {errno}";
     TcpConnect { to: u32, port: u16 } "connects to port {port}";
     TcpAccept { from: u32, port: u16 } "accepts a connection";
     TcpRefused { port: u16 } "refuses a connection: port {port} is closed";

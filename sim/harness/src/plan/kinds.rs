@@ -782,6 +782,22 @@ enum Later {
             FaultKind::NarrowLink { node: d.node, bytes_per_s: d.die.magnitude(512 << 10, 8 << 20) }
         },
     },
+    /// Some calls of a node to send, receive, connect or accept return an error.
+    SocketErrors {
+        /// The node.
+        node: NodeNo,
+        /// Calls that fail, of a million.
+        share_ppm: u32,
+    } = Row {
+        name: "socket_errors",
+        words: |n| format!("{} of the socket calls of {} fail", percent(*share_ppm), n.one(node)),
+        usual: false,
+        needs: Peer,
+        draw: |d| {
+            let share_ppm = d.die.magnitude(10_000, 1_000_000) as u32;
+            FaultKind::SocketErrors { node: d.node, share_ppm }
+        },
+    },
 }
 
 } } }

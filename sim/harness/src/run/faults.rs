@@ -301,6 +301,7 @@ impl Faults {
             | FaultKind::ClientLossyLink { .. }
             | FaultKind::ClientFlappingLink { .. }
             | FaultKind::ClientLossyDatagrams { .. } => self.set_links(),
+            FaultKind::SocketErrors { node, .. } => self.set_socket_errors(*node),
             FaultKind::MtuBlackHole { node, .. } => self.set_mtu(*node),
             FaultKind::NewAddress { node } => {
                 self.set_down(place, &[*node], Death::Kill, begins);

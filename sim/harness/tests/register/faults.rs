@@ -21,7 +21,11 @@ const TICK: Duration = Duration::from_millis(200);
 async fn server(me: Server) -> io::Result<()> {
     let listener = TcpListener::bind(SocketAddr::new(me.ip, 80)).await?;
     task::spawn(async move {
-        while let Ok((mut stream, _)) = listener.accept().await {
+        loop {
+            let Ok((mut stream, _)) = listener.accept().await else {
+                time::sleep(TICK).await;
+                continue;
+            };
             task::spawn(async move {
                 let mut bytes = [0; 100];
                 stream.read_exact(&mut bytes).await?;
@@ -99,6 +103,7 @@ fn signs(name: &str) -> &'static [&'static str] {
         "lossy_link" => &["packet_lost", "tcp_retransmit"],
         "lossy_datagrams" => &["packet_lost", "packet_duplicated"],
         "mtu_black_hole" => &["packet_over_mtu"],
+        "socket_errors" => &["socket_call_failed"],
         "new_address" => &["process_kill", "address_changed"],
         "slow_dns" => &["lookup_delayed"],
         "dns_down" => &["lookup_failed"],

@@ -86,6 +86,16 @@ pub(super) fn middleboxes(plan: &mut Scenario, rng: &mut Die) {
     }
 }
 
+/// Socket calls of some nodes fail.
+pub(super) fn socket_errors(plan: &mut Scenario, rng: &mut Die) {
+    let (nodes, kind) = (plan.node_numbers(), starling_harness::Fault::SocketErrors.name());
+    for _ in 0..rng.within(1, 3) {
+        let ((at_ms, for_ms), node) = (times(rng, plan, kind), rng.pick(&nodes));
+        let what = draw::kind(rng, &nodes, plan.zones(), kind, node);
+        plan.add_later(at_ms, for_ms, what);
+    }
+}
+
 /// An owner is down for long. All nodes may lose their power as it gets its hints.
 pub(super) fn owner_away(plan: &mut Scenario, rng: &mut Die) {
     let owners = shuffled(rng, &plan.owners());

@@ -12,6 +12,9 @@ use crate::world::{self, World};
 
 /// Error numbers of Linux, which give the same error kinds as there.
 pub(crate) mod errno {
+    pub(crate) const EPERM: i32 = 1;
+    pub(crate) const ENOMEM: i32 = 12;
+    pub(crate) const EMFILE: i32 = 24;
     pub(crate) const EPIPE: i32 = 32;
     pub(crate) const EINVAL: i32 = 22;
     pub(crate) const EDESTADDRREQ: i32 = 89;
@@ -20,6 +23,7 @@ pub(crate) mod errno {
     pub(crate) const EADDRNOTAVAIL: i32 = 99;
     pub(crate) const ENETUNREACH: i32 = 101;
     pub(crate) const ECONNRESET: i32 = 104;
+    pub(crate) const ENOBUFS: i32 = 105;
     pub(crate) const ETIMEDOUT: i32 = 110;
     pub(crate) const ECONNREFUSED: i32 = 111;
 }

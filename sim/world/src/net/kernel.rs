@@ -51,6 +51,8 @@ pub(crate) struct Host {
     pub(crate) time_waits: BTreeMap<(u16, IpAddr), TimeWait>,
     pub(crate) last_tcp_port: u16,
     pub(crate) last_udp_port: u16,
+    /// The share of its socket calls that [fail](super::errors).
+    pub(crate) failing_share: f64,
 }
 
 impl Net {
@@ -344,6 +346,7 @@ impl World {
         *host = Host {
             last_tcp_port: host.last_tcp_port,
             last_udp_port: host.last_udp_port,
+            failing_share: host.failing_share,
             ..Host::default()
         };
     }

@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 
 use super::address::{Reuse, ToSocketAddrs, conflicts, errno, free_port, os_error};
 use super::connection::ConnId;
+use super::errors::Call;
 use super::stream::TcpStream;
 use super::tuning::Tuning;
 use crate::process::{ProcessId, when_alive};
@@ -68,7 +69,7 @@ impl TcpListener {
     /// Waits for the next connection. A dropped call loses no connection.
     ///
     /// # Errors
-    /// None in simulation.
+    /// Only under the fault `socket_errors`.
     pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         poll_fn(|cx| self.poll_accept(cx)).await
     }
@@ -76,6 +77,10 @@ impl TcpListener {
     /// Polls [`accept`](Self::accept).
     pub fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<io::Result<(TcpStream, SocketAddr)>> {
         world::with(|w| {
+            let next = w.net.listeners.get(self.id).and_then(|listener| listener.queue.front());
+            if let Some(peer) = next.and_then(|id| w.net.connections.get(*id)).map(|c| c.remote) {
+                w.try_call(Call::Accept, peer)?;
+            }
             let Some(listener) = w.net.listeners.get_mut(self.id) else {
                 return Poll::Pending;
             };

@@ -11,6 +11,8 @@ mod delayed_ack;
 pub(crate) mod direction;
 #[doc(hidden)]
 pub mod divert;
+#[doc(hidden)]
+pub mod errors;
 pub(crate) mod kernel;
 pub(crate) mod listener;
 #[doc(hidden)]

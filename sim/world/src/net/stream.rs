@@ -12,6 +12,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::address::{ToSocketAddrs, errno, free_port, os_error};
 use super::connection::{ConnId, Connection, Ends, Fin, State};
+use super::errors::Call;
 use super::tuning::Tuning;
 use crate::process::{MachineId, ProcessId, when_alive};
 use crate::tap::Write;
@@ -236,6 +237,9 @@ impl End {
             return Poll::Ready(Ok(()));
         }
         world::with(|w| {
+            if w.net.connections.get(self.id).is_some_and(|c| c.incoming.unread() > 0) {
+                w.try_call(Call::Receive, self.remote)?;
+            }
             let limit = w.read_limit(self.id, buf.remaining(), cx);
             let Some(c) = w.net.connections.get_mut(self.id) else { return Poll::Pending };
             if c.incoming.unread() > 0 {
@@ -259,6 +263,7 @@ impl End {
         let wanted = bufs.iter().map(|buf| buf.len()).sum::<usize>();
         let mut tapped = None;
         let written = world::with(|w| {
+            w.try_call(Call::Write, self.remote)?;
             let limit = w.write_limit(self.id, wanted, cx);
             let Some(c) = w.net.connections.get_mut(self.id) else { return Poll::Pending };
             if c.is_muted {
@@ -332,6 +337,7 @@ impl World {
         bound: Option<u16>,
         tuning: Tuning,
     ) -> io::Result<End> {
+        self.try_call(Call::Connect, remote)?;
         let end = self.new_end(owner, remote, bound, tuning)?;
         if !self.divert(end.id, owner, tuning) {
             self.send_syn(end.id, 0);

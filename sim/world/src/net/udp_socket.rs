@@ -8,6 +8,7 @@ use std::task::Poll;
 use bytes::Bytes;
 
 use super::address::{Target, ToSocketAddrs, errno, os_error};
+use super::errors::Call;
 use super::udp::{Socket, SocketId};
 use crate::process::when_alive;
 use crate::world;
@@ -68,6 +69,7 @@ impl UdpSocket {
             return Err(os_error(errno::EMSGSIZE));
         }
         self.access(Socket::take_refusal).transpose()?;
+        world::with(|w| w.try_call(Call::SendDatagram, target))?;
         world::with(|w| w.send_datagram(self.id, Bytes::copy_from_slice(buf), target))?;
         Ok(buf.len())
     }
@@ -158,6 +160,7 @@ impl UdpSocket {
     /// Also `WouldBlock` if no datagram is there.
     pub fn try_recv_from(&self, buf: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
         let received = self.try_peek_from(buf)?;
+        world::with(|w| w.try_call(Call::Receive, received.1))?;
         self.access(Socket::drop_first);
         Ok(received)
     }

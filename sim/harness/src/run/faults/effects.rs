@@ -68,6 +68,10 @@ impl Faults {
             | FaultKind::Overtaking { node, .. } => self.middlebox_effects(*node, true),
             // Packets only queue, so these links are as rough as those of a middlebox.
             FaultKind::NarrowLink { node, .. } => self.middlebox_effects(*node, true),
+            FaultKind::SocketErrors { node, .. } => {
+                let links = self.middlebox_effects(*node, true).into_iter();
+                links.map(|link| Fault { what: Effect::LinkBad, ..link }).collect()
+            }
             // Small packets pass. The trace names each one that does not.
             FaultKind::MtuBlackHole { node, .. } => {
                 let inbound = self.cluster.node_pairs().into_iter().filter(|(_, to)| to == node);

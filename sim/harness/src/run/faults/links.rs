@@ -49,6 +49,16 @@ impl Faults {
         }
     }
 
+    /// Sets the share of the socket calls of `node` that fail.
+    pub(super) fn set_socket_errors(&self, node: NodeNo) {
+        let shares = self.active().into_iter().filter_map(|kind| {
+            let FaultKind::SocketErrors { node: at, share_ppm } = kind else { return None };
+            (*at == node).then_some(*share_ppm)
+        });
+        let share = f64::from(shares.max().unwrap_or(0)) / 1e6;
+        starling_world::net::errors::fail_calls(self.cluster.node_machine(node), share);
+    }
+
     /// Applies `kind` to the link from `a` to `b`.
     fn worsen(&self, spec: &mut LinkSpec, kind: &FaultKind, a: NodeNo, b: NodeNo) {
         if self.cuts(kind, a, b) {
