@@ -62,6 +62,7 @@ starling_events::events! {
     SkippedFinalRingCheck { ring: u64 } "does not check the final ring";
     SkippedGivenUpCopy { node: NodeNo } "expects no restored key from a copy that n{node} gave up";
     SkippedGivenUpNode { node: NodeNo } "asks n{node} again later, since it was given up";
+    /// No run emits it.
     SkippedMisledStart { node: NodeNo } "restarts n{node}, whose seeds led to the other cluster";
     SkippedRefusalCheck { node: NodeNo } "does not blame a file: n{node} had no DNS at its start";
     SkippedRemoval "lets a node that is up leave, in place of its removal";

@@ -1,8 +1,7 @@
 //! Checks that two clusters never mix.
 //!
-//! An empty node whose seeds lead to the other cluster is restarted before they can. A sweep counts
-//! that as the skipped step `misled_start`. Two nodes without ids are kept apart, which counts as
-//! `contact_without_id`.
+//! A cluster whose seeds can lead to the other one has a configured id. Two nodes without ids are
+//! kept apart, which a sweep counts as the skipped step `contact_without_id`.
 
 use super::story::seconds;
 use super::{Check, Ledger, Violation};

@@ -128,17 +128,6 @@ impl Process {
         ago_ns(world::LookupFailed::NAME) >= NAME_AWAITED_NS
             || ago_ns(world::LookupDelayed::NAME) >= LOOKUP_TIMEOUT_NS
     }
-
-    /// True if its first cluster id is `foreign_id`, and DNS gave it the old address of
-    /// `displaced`: from a stale record, or before the address was reused at `reused_ns`.
-    pub(super) fn was_misled(self, foreign_id: u64, displaced: MachineId, reused_ns: u64) -> bool {
-        let foreign = node::ClusterIdTaken { id: node::Hash(foreign_id) }.pack();
-        let stale = world::LookupStale { of: displaced.number() }.pack();
-        let own = |kind| trace::events_of(self.0, kind);
-        let has_old_address = own(stale.name).iter().any(|e| e.packed() == stale)
-            || own(world::ProcessStart::NAME).iter().any(|e| e.at_ns < reused_ns);
-        has_old_address && own(foreign.name).first().is_some_and(|e| e.packed() == foreign)
-    }
 }
 
 #[cfg(test)]
@@ -171,28 +160,6 @@ mod tests {
             assert!(!noting(other, "idle").await.was_given_up());
             assert!(!noting(one, "idle").await.was_given_up());
             assert!(given_up.was_given_up());
-        });
-    }
-
-    #[test]
-    fn only_a_process_without_an_id_is_misled_and_only_by_the_reused_address() {
-        starling_world::run(CONFIG, async {
-            let [one, displaced] = two_machines();
-            let stale = |of: MachineId| world::LookupStale { of: of.number() }.pack();
-            let [own, foreign] =
-                [1, 2].map(|id| node::ClusterIdTaken { id: node::Hash(id) }.pack());
-            for (events, reused_after_ns, is_misled) in [
-                (vec![stale(displaced), foreign], 0, true),
-                (vec![foreign], 1, true),
-                (vec![foreign], 0, false),
-                (vec![stale(one), foreign], 0, false),
-                (vec![own, stale(displaced), foreign], 1, false),
-            ] {
-                let reused_ns = starling_world::now() + reused_after_ns;
-                machine::start(one, move || async move { events.into_iter().for_each(trace::add) });
-                time::sleep(MOMENT).await;
-                assert_eq!(Process::latest(one).was_misled(2, displaced, reused_ns), is_misled);
-            }
         });
     }
 

@@ -1,11 +1,10 @@
 //! A second cluster from the same files, as in another namespace. One of its two nodes restarts at
 //! the address that its namesake has left. No client writes to it.
 
-mod misled;
 mod without_id;
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use starling::config::{Advertise, Config, Replication};
@@ -33,6 +32,14 @@ const SEED_AWAY: Duration = Duration::from_secs(3);
 /// It runs for this long after the faults.
 const STAYS: Duration = Duration::from_secs(10);
 
+/// The configured id of the plan's own cluster. The manual demands one where the address of a seed
+/// node may lead to another cluster.
+pub(super) fn configured_id(plan: &Scenario) -> Option<&'static str> {
+    let displaced = plan.extras.neighbor?.node;
+    let is_seed = plan.node_numbers().into_iter().any(|at| plan.seeds_of(at).contains(&displaced));
+    is_seed.then_some("planned")
+}
+
 pub(super) async fn run(
     cluster: Arc<Cluster>,
     Neighbor { node, wiped }: Neighbor,
@@ -40,13 +47,11 @@ pub(super) async fn run(
     end_ns: u64,
 ) {
     let founders = [NodeNo(if node == NodeNo(1) { 2 } else { 1 }), node];
-    let id = Arc::new(OnceLock::new());
     let start = |machine: MachineId, name: NodeNo, firewall: Option<Arc<Firewall>>| {
         let own = config(&cluster.plan, name, founders, [machine, seed].map(machine::ip));
         machine::mute(machine);
         names::expose(machine);
-        let id = Arc::clone(&id);
-        machine::start(machine, move || serve(own, id, firewall));
+        machine::start(machine, move || serve(own, firewall));
     };
     start(seed, founders[0], None);
     start(namesake, node, None);
@@ -62,7 +67,6 @@ pub(super) async fn run(
             }
             names::move_to(namesake, address(node));
             trace::add(events::NeighborArrived { node }.pack());
-            misled::watch(&cluster, node, Arc::clone(&id));
             let nodes = cluster.plan.node_numbers().into_iter().map(|at| cluster.node_machine(at));
             let firewall = wiped.then(|| Firewall::install(nodes.collect(), namesake));
             start(namesake, node, firewall.clone());
@@ -106,8 +110,8 @@ fn config(
     config
 }
 
-/// Runs one of its nodes until that shows a contact with the other cluster. Sets `id`.
-async fn serve(config: Config, id: Arc<OnceLock<u64>>, mut firewall: Option<Arc<Firewall>>) {
+/// Runs one of its nodes until that shows a contact with the other cluster.
+async fn serve(config: Config, mut firewall: Option<Arc<Firewall>>) {
     if !config.secret_file.as_os_str().is_empty() {
         encryption::write_secret().await.expect("its disk has no faults");
     }
@@ -115,11 +119,8 @@ async fn serve(config: Config, id: Arc<OnceLock<u64>>, mut firewall: Option<Arc<
         return trace::add(events::NeighborStopped.pack());
     };
     while time::timeout(LOOK_EVERY, node.must_stop()).await.is_err() {
-        if let Some(own) = node.app().gossip.cluster_id() {
-            id.get_or_init(|| own.0);
-            if let Some(firewall) = firewall.take() {
-                firewall.lift();
-            }
+        if let Some(firewall) = firewall.take_if(|_| node.app().gossip.cluster_id().is_some()) {
+            firewall.lift();
         }
         let known = node.app().gossip.members();
         let members = known.iter().filter(|member| *member.info.zone != *ZONE).count();

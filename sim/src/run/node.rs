@@ -36,6 +36,7 @@ use super::default_config;
 use super::encryption;
 use super::exits::Exit;
 use super::film;
+use super::neighbor;
 use super::nodes::{Abilities, Nodes, Question, Site, Trees};
 use super::registers;
 use super::samples;
@@ -56,7 +57,8 @@ impl Nodes for Starling {
                 Ok(config) => config,
                 Err(why) => return why,
             };
-            let node = match Node::start(config).await {
+            let node = match Node::start_with_id(config, neighbor::configured_id(&site.plan)).await
+            {
                 Ok(node) => node,
                 Err(error) => {
                     return Exit::of_start(&error).with(format!("{CANNOT_START}: {error}"));
