@@ -11,6 +11,8 @@ pub(crate) struct Protocol {
     pub(crate) tokens: Vec<u64>,
     /// Events of nodes, in order. Empty in runs with an older version.
     pub(crate) notes: Vec<Note>,
+    /// Which processes nodes had the records of, in order.
+    pub(crate) records: Vec<Record>,
     /// What the harness found after healing.
     pub(crate) probes: Vec<Probe>,
     /// True if the plan removes a node or changes N. Then nodes refuse peers with an older ring.
@@ -24,6 +26,16 @@ impl Protocol {
     pub(crate) fn token(&self, key: KeyIndex) -> u64 {
         self.tokens.get(key.0 as usize).copied().unwrap_or(key.0.into())
     }
+}
+
+/// `observer` has the record of a process of `subject`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Record {
+    pub(crate) at_ns: u64,
+    pub(crate) observer: NodeNo,
+    pub(crate) subject: NodeNo,
+    /// When that process started; `None`: it is a copy on another machine, or a placeholder.
+    pub(crate) start_ns: Option<u64>,
 }
 
 /// One event of a node.

@@ -28,12 +28,13 @@
 //! their own links and through other nodes, and a report expires within the bound. Wrong clocks
 //! excuse nothing: the bound leaves room for a clock that is a tenth too slow.
 //!
-//! Exemption `just-started`: The process is younger than the bound, so reports about its
-//! predecessor may still spread.
+//! Exemption `just-started`: The process is younger than the bound, and the observer has not got
+//! its record yet. So the belief is about its predecessor.
 //!
 //! Exemption `node-fault`: Within the bound, the node was down, paused or isolated, or had a disk
 //! fault. `stopped` is also exempt around a real stop, or while a fault may have delayed an old
-//! goodbye. The goodbye of a killed process counts only if it was asked to stop before.
+//! goodbye. The goodbye of a killed process counts only if it was asked to stop before. Once the
+//! observer has the record of the running process, nothing counts that an earlier one did.
 //!
 //! Exemption `link-fault`: The node's links to two others were bad, which makes two reporters.
 //! `unreachable` needs only one, and so does a node that knows of no third member.
@@ -270,8 +271,9 @@ impl Watch<'_> {
         let at_ns = belief.at_ns;
         let bound_ns = self.membership.down_within_ns;
         let before = Span { from_ns: at_ns.saturating_sub(bound_ns), to_ns: at_ns };
+        let known_ns = self.known_start_ns(belief);
         let runs = self.processes_of(belief.subject).any(|process| {
-            process.start_ns <= before.from_ns
+            (process.start_ns <= before.from_ns || known_ns == Some(process.start_ns))
                 && process.end.is_none_or(|(end_ns, _)| end_ns > at_ns)
         });
         let left = |process: &Process| {
@@ -281,6 +283,7 @@ impl Watch<'_> {
             let may_be_late = self.during(late).any(|d| !is_mild(d.fault));
             process.end.is_some_and(|(end_ns, how)| {
                 (how == Ending::Exit || end_ns < at_ns && self.was_leaving(process, end_ns))
+                    && known_ns <= Some(process.start_ns)
                     && end_ns <= said_by_ns
                     && (may_be_late || end_ns >= late.from_ns)
             })
@@ -290,7 +293,8 @@ impl Watch<'_> {
         if !runs {
             return Err("just-started");
         }
-        if old_goodbye || self.has_fault(belief.subject, before) {
+        let own = Span { from_ns: before.from_ns.max(known_ns.map_or(0, |ns| ns + 1)), ..before };
+        if old_goodbye || self.has_fault(belief.subject, own) {
             return Err("node-fault");
         }
         let is_unreachable = belief.state == Health::Unreachable;
@@ -308,6 +312,25 @@ impl Watch<'_> {
         }
         let needed = if self.knows_a_third(belief) && !is_unreachable { 2 } else { 1 };
         if hidden.len() >= needed { Err("link-fault") } else { Ok(hidden) }
+    }
+
+    /// When the subject's latest process started, if the observer's process has had its record. A
+    /// belief of a node about itself stands for that of any observer.
+    fn known_start_ns(&self, belief: &Belief) -> Option<u64> {
+        let Belief { observer, subject, at_ns, .. } = *belief;
+        let started_ns =
+            |node| self.processes_of(node).map(|own| own.start_ns).filter(|ns| *ns <= at_ns).max();
+        let (start_ns, records) = (started_ns(subject)?, &self.evidence.protocol.records);
+        let since_ns = started_ns(observer)?.max(start_ns);
+        let earlier = &records[..records.partition_point(|record| record.at_ns <= at_ns)];
+        for record in earlier.iter().rev().take_while(|record| record.at_ns >= since_ns) {
+            let is_own =
+                record.subject == subject && [record.observer, subject].contains(&observer);
+            if is_own && record.start_ns? == start_ns {
+                return Some(start_ns);
+            }
+        }
+        None
     }
 
     /// True if the observer of `belief` must know of three members. On a replaced directory, it
@@ -335,6 +358,7 @@ impl Watch<'_> {
     fn judge_mistake(&self, belief: &Belief, found: &mut Ledger) {
         let Ok(hidden) = self.may_mistake(belief) else { return };
         let (at_ns, bound_ns) = (belief.at_ns, self.membership.down_within_ns);
+        let bound_ns = bound_ns.min(at_ns - self.known_start_ns(belief).unwrap_or(0));
         let hidden: Vec<String> = hidden.iter().map(NodeNo::to_string).collect();
         let hidden = if hidden.is_empty() { "no node".to_owned() } else { hidden.join(", ") };
         found.report(MISTAKEN, violation(format!(

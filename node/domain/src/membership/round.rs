@@ -372,6 +372,9 @@ impl Machine {
             return Compared::Same;
         }
         if version.incarnation < known.incarnation {
+            if version.beat.stopped() && mutant("old-goodbye-stops-the-new-process") {
+                self.note_alive(hash, version.beat, now, out);
+            }
             return Compared::SenderLacksRecord;
         }
         if version.beat < known.beat {

@@ -9,7 +9,7 @@ use crate::events::{Words, match_event, node, operator, world};
 use crate::history::{Held, KeyIndex};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
-use crate::observed::protocol::{Note, Noted, Probe, Protocol};
+use crate::observed::protocol::{Note, Noted, Probe, Protocol, Record};
 use crate::observed::registers::RegisterStep;
 use crate::plan::Scenario;
 use crate::run::budget;
@@ -42,6 +42,7 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
         } else if number as usize <= plan.nodes.len() && !observed.steps.is_empty() {
             let note = |what| Note { at_ns: event.at_ns, node: NodeNo(number), what };
             protocol.notes.extend(reader.noted(event).map(note));
+            protocol.records.extend(reader.record(event));
             reader.remember(event);
         }
     }
@@ -121,6 +122,18 @@ impl Reader {
             node::ReplicaMoved { partition } => self.moved = partition.into(),
             _ => {},
         });
+    }
+
+    fn record(&self, event: &Event) -> Option<Record> {
+        match_event!(event.packed(), {
+            node::ProcessKnown { member, process } => Some(Record {
+                at_ns: event.at_ns,
+                observer: NodeNo(event.process.machine.number()),
+                subject: *self.words.nodes.get(&member.0)?,
+                start_ns: self.processes.get(&process.0).map(|(_, start_ns)| *start_ns),
+            }),
+            _ => None,
+        })
     }
 
     fn noted(&self, event: &Event) -> Option<Noted> {
