@@ -16,6 +16,7 @@ pub(crate) mod policies;
 pub(crate) mod protocol;
 pub(crate) mod registers;
 pub(crate) mod removals;
+pub(crate) mod witness;
 
 use std::ops::{Deref, DerefMut, Range};
 

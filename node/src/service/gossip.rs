@@ -50,9 +50,6 @@ const DATAGRAM_BYTES_MAX: usize = 2048;
 /// How often the connections to forgotten members are closed.
 const FORGET_EVERY: Duration = Duration::from_secs(30);
 
-/// A member that is up for this long could have helped with every ping of a suspicion.
-const HELPFUL_AFTER: Duration = Duration::from_secs(10);
-
 /// Seeds used at most, and addresses of seeds.
 const SEEDS_MAX: usize = 1024;
 
@@ -549,26 +546,9 @@ impl Inner {
                     if view.info.is_placeholder() {
                         event::PlaceholderSilent { member: event::Member::named(name) }.note();
                     }
-                    if event::ARE_READ && matches!(event, Event::Suspected(_)) {
-                        self.note_unhelped(&view);
-                    }
                     self.publish(&view);
                 }
             }
-        }
-    }
-
-    /// Tells the simulator if this node suspects a member and never asked another one to ping any,
-    /// though some were up for long.
-    fn note_unhelped(&self, suspect: &View) {
-        let (now, state) = (time::now(), self.lock());
-        let could_help = |view: &View| {
-            let is_other = !view.is_self && view.info.name != suspect.info.name;
-            is_other && view.health == Health::Up && now.since(view.since) >= HELPFUL_AFTER
-        };
-        let is_unhelped = state.machine.counters().indirect_probes == 0;
-        if is_unhelped && state.machine.members(now).iter().any(could_help) {
-            event::UnhelpedSuspicion { member: event::Member::named(&suspect.info.name) }.note();
         }
     }
 

@@ -124,6 +124,9 @@ pub(super) async fn open<D: Device + Clone>(
         unverified_ranges.add(TokenRange::ALL);
         changes.push(Change::Unverified(TokenRange::ALL));
     }
+    for range in unverified_ranges.ranges().iter().filter(|_| event::ARE_READ) {
+        event::UnverifiedStored { first: range.first, last: range.last }.note();
+    }
 
     let mut replaying = Replaying::new(&known, options.memtable_bytes);
     let mut apply = |batch, record| replaying.apply(batch, record);

@@ -12,6 +12,7 @@ use std::path::Path;
 
 use super::error::OpenError;
 use super::small::Kind;
+use super::witness;
 use starling_domain::catalog::Catalog;
 use starling_domain::causality::NodeId;
 use starling_domain::codec::{DecodeError, Decoder, Encode};
@@ -52,7 +53,9 @@ pub struct RingState {
 /// # Errors
 /// [`OpenError::Damaged`], [`OpenError::Version`], [`OpenError::Disk`].
 pub async fn load(folder: &Path) -> Result<Option<RingState>, OpenError> {
-    Ok(load_all(folder).await?.map(|(state, _)| state))
+    let Some((state, _)) = load_all(folder).await? else { return Ok(None) };
+    witness::holdings_stored(&state.holdings);
+    Ok(Some(state))
 }
 
 /// Reads the catalog of the folder's ring. It is empty if there is none.
@@ -91,11 +94,14 @@ pub async fn save(folder: &Path, state: &RingState) -> io::Result<()> {
 #[doc(hidden)]
 pub async fn save_with(folder: &Path, state: &RingState, catalog: &Catalog) -> io::Result<()> {
     let (mut fields, catalogs) = (state.encode(), [catalog, state.acceptor.catalog()]);
-    if !catalogs.iter().any(|catalog| catalog.is_recorded()) {
-        return PLAIN.replace(folder, (TEMP, FILE), &fields).await;
+    if catalogs.iter().any(|catalog| catalog.is_recorded()) {
+        catalogs.iter().for_each(|catalog| catalog.encode(&mut fields));
+        KIND.replace(folder, (TEMP, FILE), &fields).await?;
+    } else {
+        PLAIN.replace(folder, (TEMP, FILE), &fields).await?;
     }
-    catalogs.iter().for_each(|catalog| catalog.encode(&mut fields));
-    KIND.replace(folder, (TEMP, FILE), &fields).await
+    witness::holdings_stored(&state.holdings);
+    Ok(())
 }
 
 impl RingState {

@@ -1,6 +1,7 @@
 //! Emits the [events](event::witness) by which the simulator checks each engine by itself. In
 //! production it does nothing.
 
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
@@ -10,7 +11,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::{Engine, LocalCopy};
 use starling_domain::event::{self, Promise};
 use starling_domain::key::{Key, Token};
-use starling_domain::object::Object;
+use starling_domain::object::{Content, Object, Sibling};
+use starling_domain::ring::handover::Holding;
 use starling_runtime::fs;
 
 /// Follows the writes of one engine.
@@ -31,6 +33,12 @@ impl Witness {
             self.last_batch.store(batch, Relaxed);
             event::EngineWritten { batch }.note();
             note_entry(key, Some(object));
+            let lasts = |sibling: &Sibling| {
+                matches!(sibling.content, Content::Value(_)) && sibling.expires_at_ms.is_none()
+            };
+            if object.siblings().iter().any(lasts) {
+                event::EntryLasts { digest: event::Hash(object.digest()) }.note();
+            }
         }
     }
 
@@ -75,6 +83,24 @@ fn note_entry(key: &Key, object: Option<&Object>) {
     let digest = object.filter(|object| !object.is_empty()).map_or(0, Object::digest);
     event::EntryAt { key: key.token() }.note();
     event::EntryIs { key: event::Word(key.word()), digest: event::Hash(digest) }.note();
+}
+
+/// Says which replicas the ring file lets the node serve.
+pub(crate) fn holdings_stored(holdings: &[Holding]) {
+    if !event::ARE_READ {
+        return;
+    }
+    let mut masks: BTreeMap<(u32, u32), u64> = BTreeMap::new();
+    for (partition, holding) in (0_u32..).zip(holdings) {
+        if let Some(replica) = holding.served() {
+            *masks.entry((replica.0.into(), partition / 64 * 64)).or_default() |=
+                1 << (partition % 64);
+        }
+    }
+    event::RingFileStored.note();
+    for (of, mask) in masks {
+        event::HoldingsStored { of, mask }.note();
+    }
 }
 
 /// Says that the node relies on `path` from now on.

@@ -55,6 +55,16 @@ pub(crate) enum Step {
         promise: Promise,
         batch: u64,
     },
+    /// The object with this digest has a value that never expires.
+    Lasts(u64),
+    /// Its last write was the collection of a key.
+    Collected,
+    /// It votes with this object, or else acks it to a node that removes its own copy next.
+    Vouched {
+        word: u64,
+        digest: u64,
+        is_vote: bool,
+    },
     /// It will ack its copy of the key with this word once `batch` is durable.
     TicketTaken {
         word: u64,

@@ -1,6 +1,7 @@
 //! Evidence about the steps of nodes, beyond those in [`Step`](crate::history::Step).
 
 use super::registers::RegisterStep;
+use super::witness::Fact;
 use crate::history::KeyIndex;
 use crate::machine::NodeNo;
 
@@ -129,6 +130,8 @@ pub(crate) enum Noted {
     Missed { question: u64, partition: u64 },
     /// It took part in the protocol of linearizable buckets.
     Register(RegisterStep),
+    /// It stored or sent something.
+    Fact(Fact),
 }
 
 /// One finding of the harness after healing.

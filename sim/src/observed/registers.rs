@@ -5,6 +5,8 @@ use crate::machine::{ClientNo, NodeNo};
 /// What its clients saw. Without requests, the plan has no such bucket.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Registers {
+    /// The ids of the replicas of each replication factor, by the digest of their ring.
+    pub(crate) acceptors: std::collections::BTreeMap<u64, Vec<Vec<u32>>>,
     /// In the order of their ends. A listing has one for each key.
     pub(crate) requests: Vec<Request>,
     /// The home replicas of each key. Empty: the ring changes.

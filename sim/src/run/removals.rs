@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
+use starling::domain::ring::RingRecord;
 use starling::storage::ring_file;
 use starling_world::process::MachineId;
 use starling_world::{disk, trace};
@@ -23,34 +24,49 @@ use crate::observed::removals::RemovalList;
 
 const RING_FILE: &str = "/data/ring";
 
-/// Collects the list of removals of each ring, by the ring's digest.
+/// Collects the record of each ring, by its digest.
 #[derive(Clone, Default)]
-pub(super) struct RingFiles(Arc<Mutex<BTreeMap<u64, RemovalList>>>);
+pub(super) struct RingFiles(Arc<Mutex<BTreeMap<u64, RingRecord>>>);
 
 impl RingFiles {
-    /// Reads each ring that the node on `machine` takes from now on. The run does not notice that.
+    /// Reads the ring of the node on `machine`, and each later one. The run does not notice that.
     pub(super) fn watch(self, machine: MachineId) {
-        trace::on(machine, RingAdopted::NAME, 1, move || {
-            self.read(machine);
-            self.watch(machine);
-        });
+        self.read(machine);
+        trace::on(machine, RingAdopted::NAME, 1, move || self.watch(machine));
     }
 
     fn read(&self, machine: MachineId) {
         // A fault that is tied to the same event may have destroyed the file already.
         let Some(file) = disk::dump(machine, RING_FILE).pop() else { return };
         let Some(record) = ring_file::parse_record(&file.content) else { return };
-        let mut list = RemovalList::new();
-        for removal in &record.removed {
-            let member = &record.members[usize::from(removal.node.0)];
-            list.insert(node_no(&member.name), removal.ring);
-        }
-        lock(&self.0).insert(record.digest(), list);
+        lock(&self.0).insert(record.digest(), record);
     }
 
-    pub(super) fn take(&self) -> BTreeMap<u64, RemovalList> {
-        std::mem::take(&mut *lock(&self.0))
+    /// Adds what the checks need of each ring to `observed`.
+    pub(super) fn add_to(&self, observed: &mut Observed) {
+        for (digest, record) in lock(&self.0).iter() {
+            let list = observed.removals.lists.entry(*digest).or_default();
+            for removal in &record.removed {
+                let member = &record.members[usize::from(removal.node.0)];
+                list.insert(node_no(&member.name), removal.ring);
+            }
+            observed.registers.acceptors.insert(*digest, acceptors(record));
+        }
     }
+}
+
+/// The ids of the replicas, for each replication factor that `record` has.
+fn acceptors(record: &RingRecord) -> Vec<Vec<u32>> {
+    let mut factors = vec![record.replicas.clone()];
+    if let Some(resize) = record.resize {
+        // The lower factor lacks the last replicas of that datacenter.
+        let (mut inside, mut lower): (Vec<_>, Vec<_>) =
+            record.replicas.iter().partition(|replica| replica.datacenter == resize.datacenter);
+        inside.truncate(resize.from.min(resize.to).into());
+        lower.append(&mut inside);
+        factors.push(lower);
+    }
+    factors.iter().map(|all| all.iter().map(|replica| replica.id.0.into()).collect()).collect()
 }
 
 /// When nodes gave their data up because of a removal, just before they stored that ring.

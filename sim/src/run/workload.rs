@@ -237,12 +237,12 @@ impl run::Workload for Workload {
         let mut evidence = Observed::from(evidence);
         evidence.terms = terms;
         evidence.core = core;
-        evidence.removals.lists = ring_files.take();
         evidence.crowd = crowd;
         evidence.leftovers = leftovers;
         evidence.operator.buckets = buckets;
         evidence.registers = registers.map(registers::Workload::evidence).unwrap_or_default();
         evidence.policies = policies.map(policies::Workload::evidence).unwrap_or_default();
+        ring_files.add_to(&mut evidence);
         Driven {
             evidence,
             stuck: Vec::new(),

@@ -21,7 +21,7 @@ const CASES_PERCENT: f64 = 80.0;
 const LATE_PERCENT: u64 = 2;
 
 /// The checks that 200 seeds need not come to. Each other one must check a case.
-const RARE: [&str; 10] = [
+const RARE: [&str; 11] = [
     "claimed-loss",
     "future-timestamp",
     "may-stop",
@@ -31,6 +31,7 @@ const RARE: [&str; 10] = [
     "older-directory",
     "policy-kept",
     "status-backlog",
+    "sync-before-hand-off-ack",
     "watched-expiry",
 ];
 

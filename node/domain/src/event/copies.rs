@@ -63,6 +63,8 @@ events! {
     WatchedReplicaRetired { key: Token } "stops watching {key} on a retired replica";
 
     [SelfCheck]
+    /// Only earlier releases emit it.
     ForeignAnswered { key: Token } "responds for a replica of {key} that it does not hold";
+    /// Only earlier releases emit it.
     UnverifiedAnswered { key: Token } "responds with an unverified copy of {key}";
 }

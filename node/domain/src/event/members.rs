@@ -40,5 +40,6 @@ events! {
     SilentBeforeDown { member: Member, silent_ns: u64 } "has long heard nothing of {member}";
 
     [SelfCheck]
+    /// Only earlier releases emit it.
     UnhelpedSuspicion { member: Member } "suspects {member} without any indirect ping";
 }

@@ -146,9 +146,14 @@ impl Answering {
         }
         let is_read_back = matches!((put.first(), get), (Some((key, _)), [only]) if key == only);
         self.replica.prepare_merges(&put).await?;
+        let mut acks = Vec::new();
         for (key, object) in put {
             steps.add(key.size_bytes() + object.size_bytes()).await;
             let merged = self.replica.merge_exchanged(&key, object.clone()).await?;
+            if event::ARE_READ && is_read_back {
+                let (key, digest) = (event::Word(key.word()), event::Hash(merged.digest()));
+                acks.push(event::HandOffAcked { key, digest });
+            }
             if merged != object
                 && bytes < knob::EXCHANGE_BYTES.or(OBJECTS_BYTES)
                 && !is_unverified(&key)
@@ -162,8 +167,8 @@ impl Answering {
             if !mutant("hand-off-is-not-synced") {
                 engine.batch_synced(written.batch()).await?;
             }
-            if event::ARE_READ && !engine.is_batch_synced(written.batch()) {
-                event::UnsyncedHandOffAcked { partition }.note();
+            for ack in acks {
+                ack.note();
             }
         }
         let mut looked_at = 0;

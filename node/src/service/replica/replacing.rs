@@ -59,9 +59,6 @@ impl Replica {
         let Some(before) = copy.into_unchecked().filter(is_wanted) else {
             return Ok(false);
         };
-        if event::ARE_READ && if_verified && before.collectable_at_ms().is_none() {
-            event::LiveValueCollected { key: key.token() }.note();
-        }
         // Other replicas prune all that they hold. An object that is not pruned here would never
         // become equal to theirs.
         if self.prune(key, &mut object) {

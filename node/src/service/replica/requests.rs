@@ -86,17 +86,13 @@ impl Replica {
         Some(self.policies.of(key.bucket()).fitted(held)).filter(|fitted| !fitted.is_empty())
     }
 
-    /// Tells the simulator of an answer that must not count: this node does not hold the replica
-    /// `asked`, or its copy may lack acked writes.
-    fn look_again(&self, asked: ReplicaId, token: Token, is_verified: bool) {
-        if !event::ARE_READ || self.partitions.count() == 0 {
-            return;
-        }
-        if !is_verified {
-            event::UnverifiedAnswered { key: token }.note();
-        }
-        if self.partitions.held(token) != Some(asked) {
-            event::ForeignAnswered { key: token }.note();
+    /// Tells the simulator of a response for the replica `asked`, and whether it counts in a read.
+    fn note_response(&self, asked: ReplicaId, token: Token, counts: bool) {
+        if event::ARE_READ && self.partitions.count() > 0 {
+            event::ReplicaResponded { key: token, replica: asked }.note();
+            if counts {
+                event::CopyServed { key: token }.note();
+            }
         }
     }
 }
@@ -153,26 +149,20 @@ impl AnsweredHere for Fetch {
 
     async fn answer(&self, replica: Arc<Replica>, _: RequestHead) -> Result<Fetched, Refusal> {
         if replica.has_same_leaf(self) {
-            let token = self.key.token();
-            replica.look_again(
-                self.replica,
-                token,
-                !(event::ARE_READ && replica.is_unverified(token)),
-            );
+            replica.note_response(self.replica, self.key.token(), true);
             return Ok(Fetched::Same);
         }
         let copy = replica.read_as(self.replica, &self.key).await?;
-        let is_verified = copy.is_verified();
         let object = match copy {
             LocalCopy::Verified(object) => object,
             LocalCopy::Unverified(object) if mutant("unverified-copy-is-read") => object,
             LocalCopy::Unverified(object) => {
                 // This refusal ends the search for the holder, so only the holder may send it.
-                replica.look_again(self.replica, self.key.token(), true);
+                replica.note_response(self.replica, self.key.token(), false);
                 return Err(Refusal::Unverified { held: object.map(|object| object.digest()) });
             }
         };
-        replica.look_again(self.replica, self.key.token(), is_verified);
+        replica.note_response(self.replica, self.key.token(), true);
         Ok(match object {
             None => Fetched::Absent,
             Some(_) if self.known.is_some() && mutant("copy-is-same-unseen") => Fetched::Same,
@@ -201,7 +191,7 @@ impl AnsweredHere for List {
             event::ListingUnverified { key: token }.note();
             return Err(Refusal::Unverified { held: None });
         };
-        replica.look_again(self.replica, token, !replica.is_unverified(token));
+        replica.note_response(self.replica, token, true);
         Ok(page)
     }
 }

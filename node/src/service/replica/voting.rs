@@ -310,8 +310,13 @@ impl AnsweredHere for Vote {
             if !mutant("vote-is-not-synced") {
                 in_time(head, engine.batch_synced(batch)).await?;
             }
-            if event::ARE_READ && !engine.is_batch_synced(batch) {
-                event::UnsyncedVoted { key: key.token(), batch }.note();
+            if event::ARE_READ {
+                let (word, register) = (event::Word(key.word()), state.register());
+                event::StateVoted { key: word, digest: event::Hash(state.digest()) }.note();
+                let vote =
+                    (self.replica.0.into(), (register.promised == register.accepted.ballot).into());
+                event::VoteSent { round: event::Hash(key.token().0 ^ head.request_id), vote }
+                    .note();
             }
             if offer.is_some_and(|offer| offer.register().accepted != Proposal::default()) {
                 *state = Arc::default();

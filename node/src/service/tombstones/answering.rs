@@ -118,6 +118,9 @@ impl Answering {
                 hinted.remove(&view.partition_of(key).0);
             }
         }
+        if !hinted.is_empty() && mutant("survey-hides-hints") {
+            hinted.clear();
+        }
         // A write that waits for room in memory may carry an old object. It can wait longer than
         // any request lasts, so it must end before this node answers.
         time::timeout_at(deadline, engine.room()).await.ok()?;

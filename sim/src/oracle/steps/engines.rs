@@ -124,6 +124,9 @@ impl Model {
             | Step::Scanned { .. }
             | Step::FileTrusted { .. }
             | Step::LogTrusted { .. }
+            | Step::Lasts(_)
+            | Step::Collected
+            | Step::Vouched { .. }
             | Step::TicketTaken { .. } => {}
         }
     }

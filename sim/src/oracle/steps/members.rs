@@ -16,12 +16,15 @@
 //! is one datagram, to the last known address. So after a move, they know each other once the
 //! detection bound has passed and they have marked the moved node up again.
 
+use std::collections::BTreeMap;
+
 use super::super::story::seconds;
-use super::{Moment, concerns, faults, first_of, report};
+use super::{Moment, concerns, faults, first_of, report, require};
 use crate::history::{Did, Disturbance, Effect, Ending, Health, Membership, Process, Step, Target};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
 use crate::observed::network::Incident;
+use crate::observed::protocol::{Note, Noted};
 use crate::oracle::{Check, Ledger};
 
 /// A member is marked down only after 2 gossip intervals of silence.
@@ -30,6 +33,8 @@ const JUST_HEARD: Check = Check::safety(8, "silent-before-down");
 const OWN_PAUSE: Check = Check::liveness(8, "own-pause-noticed");
 /// Some node hears of each clean shutdown.
 const GOODBYE: Check = Check::liveness(8, "goodbye-heard");
+/// Between its ping and its suspicion, a node asks a member that is up to ping too.
+pub(super) const HELPED: Check = Check::safety(8, "indirect-ping");
 
 /// A member that was heard within this many intervals is not down, whatever others report.
 const SILENT_MIN: u64 = 2;
@@ -60,6 +65,29 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     }
     for process in &membership.processes {
         goodbye(evidence, membership, process, found);
+    }
+}
+
+/// Checks the suspicions of one process.
+pub(super) fn check_pings(evidence: &Observed, process: &[&Note], found: &mut Ledger) {
+    let (Some(first), Some(last)) = (process.first(), process.last()) else { return };
+    let beliefs = evidence.membership.iter().flat_map(|membership| &membership.beliefs);
+    let own = beliefs
+        .filter(|b| b.observer == first.node && (first.at_ns..=last.at_ns).contains(&b.at_ns));
+    let mut up_since_ns = BTreeMap::new();
+    for belief in own {
+        up_since_ns.insert(belief.subject, (belief.state == Health::Up).then_some(belief.at_ns));
+        let earlier = &process[..process.partition_point(|note| note.at_ns <= belief.at_ns)];
+        if belief.state == Health::Suspect
+            && let Some(at) = earlier.iter().rposition(|n| n.what == Noted::Probed(belief.subject))
+            && up_since_ns.values().flatten().any(|ns| *ns < earlier[at].at_ns)
+        {
+            let is_helped = earlier[at..].iter().any(|note| {
+                matches!(note.what, Noted::HelperAsked { member, .. } if member == belief.subject)
+            });
+            let words = format!("suspects {}, and has asked no member to ping it", belief.subject);
+            require(found, HELPED, is_helped, Moment(belief.observer, belief.at_ns), &words);
+        }
     }
 }
 

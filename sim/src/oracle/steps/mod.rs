@@ -17,6 +17,7 @@
 //! | `copies` | counts a copy only after it was compared, and no older folder |
 //! | `recovery` | hands the data of an old folder off before it removes it |
 //! | `repairs` | repairs the copies that a read finds behind |
+//! | `responses` | sends only what its storage and the votes of others allow |
 //! | `registers` | decides by a majority, and votes only with all its earlier votes |
 //! | `first_ring` | tells its ring, and listens before it founds a cluster |
 //! | `ring` | gives away only what was copied, decides by a majority, finds what moves |
@@ -55,6 +56,7 @@ mod promises;
 mod recovery;
 mod registers;
 mod repairs;
+mod responses;
 mod ring;
 mod stored;
 mod tombstones;
@@ -76,58 +78,18 @@ const SECOND: u64 = 1_000_000_000;
 /// For this long after a disk fault, a node may still retry its log or lack room for writes.
 pub(super) const DISK_RECOVERY_NS: u64 = 10 * SECOND;
 
-/// The self-checks of nodes: the event of a failure, its check, and its words. A case is a process.
-const SELF_CHECKS: [(&str, Check, &str); crate::events::SECOND_LOOKS.len()] = [
-    (
-        node::ForeignAnswered::NAME,
-        Check::safety(10, "only-holders-respond"),
-        "answered for a replica that it does not hold",
-    ),
-    (
-        node::HintedCollected::NAME,
-        Check::safety(4, "hints-block-collection"),
-        "collected a deleted key, though a survey named its partition as having hints",
-    ),
-    (
-        node::LiveValueCollected::NAME,
-        Check::safety(1, "live-value-collected"),
-        "collected a key with a value that nobody had deleted",
-    ),
-    (
-        node::MinorityDecided::NAME,
-        Check::safety(14, "register-majorities"),
-        "won a round without a majority of each replication factor",
-    ),
-    (
-        node::OldValueSent::NAME,
-        Check::safety(4, "unverified-value-sent"),
-        "sent a value of an unverified copy that another copy lacks, and may have deleted",
-    ),
-    (
-        node::UnhelpedSuspicion::NAME,
-        Check::safety(8, "indirect-ping"),
-        "suspects a member, and has never asked another one to ping any",
-    ),
-    (
-        node::UnsettledCounted::NAME,
-        Check::safety(14, "only-votes-are-read"),
-        "counted a copy in a read, though its proposal is below its promise",
-    ),
-    (
-        node::UnsyncedHandOffAcked::NAME,
-        Check::safety(1, "sync-before-hand-off-ack"),
-        "acked data that its sender removes next, and has not synced it",
-    ),
-    (
-        node::UnsyncedVoted::NAME,
-        Check::safety(14, "sync-before-register-vote"),
-        "voted on a register whose state was not synced",
-    ),
-    (
-        node::UnverifiedAnswered::NAME,
-        Check::safety(6, "unverified-copy-read"),
-        "answered a read with a copy that may lack acked writes",
-    ),
+/// The events by which a node, or a program in its own evidence, reports a violation of a check.
+const SELF_CHECKS: [(&str, Check); crate::events::SECOND_LOOKS.len()] = [
+    (node::ForeignAnswered::NAME, responses::HOLDERS),
+    (node::HintedCollected::NAME, tombstones::BLOCKED),
+    (node::LiveValueCollected::NAME, tombstones::LIVE),
+    (node::MinorityDecided::NAME, responses::MAJORITIES),
+    (node::OldValueSent::NAME, responses::OLD_VALUE),
+    (node::UnhelpedSuspicion::NAME, members::HELPED),
+    (node::UnsettledCounted::NAME, responses::SETTLED),
+    (node::UnsyncedHandOffAcked::NAME, promises::HAND_OFF),
+    (node::UnsyncedVoted::NAME, promises::VOTE),
+    (node::UnverifiedAnswered::NAME, responses::VERIFIED),
 ];
 
 /// A self-check that a program has put into its own evidence.
@@ -150,12 +112,16 @@ pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
         recovery::check(evidence, notes, found);
         for process in notes.split(|note| note.what == Noted::Started) {
             log::check_files(process, found);
+            responses::check_reads(process, found);
+            members::check_pings(evidence, process, found);
             copies::check_kept_writes(process, found);
         }
     }
     for (node, steps) in &evidence.engines {
         engines::check(evidence, *node, steps, found);
         promises::check(*node, steps, found);
+        promises::check_objects(*node, steps, found);
+        tombstones::check_removed(*node, steps, found);
     }
     copies::check(evidence, &processes, found);
     writes::check(evidence, story, found);
@@ -166,20 +132,18 @@ pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
     ring::check(evidence, found);
     members::check(evidence, found);
     registers::check(evidence, found);
+    responses::check_offers(evidence, found);
+    responses::check_rounds(evidence, found);
     repairs::check(evidence, found);
     tombstones::check(evidence, found);
 }
 
 fn self_checks(process: &Process<'_>, found: &mut Ledger) {
-    for (_, check, _) in SELF_CHECKS {
-        found.count(check, None);
-    }
     for step in process.steps.iter().copied() {
         let Did::FindWrong(event) = step.what else { continue };
-        match SELF_CHECKS.iter().find(|known| known.0 == event) {
-            Some((_, check, words)) => report(found, *check, step, words),
-            None => require(found, OTHER_SELF_CHECK, false, step, event),
-        }
+        let known = SELF_CHECKS.iter().find(|known| known.0 == event);
+        let check = known.map_or(OTHER_SELF_CHECK, |known| known.1);
+        require(found, check, false, step, &format!("finds its own work wrong: {event}"));
     }
 }
 

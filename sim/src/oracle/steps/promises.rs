@@ -8,13 +8,38 @@
 
 use std::collections::BTreeMap;
 
-use super::{Moment, report};
+use super::{Moment, report, require};
 use crate::machine::NodeNo;
 use crate::observed::engines::Step;
 use crate::oracle::{Check, Ledger};
 
 /// At a step such as an ack, a power loss would keep each file that the node relies on.
 const DURABLE: Check = Check::safety(11, "durable-before-trusted");
+/// The state with which a node votes on a register is in a durable batch of its log.
+pub(super) const VOTE: Check = Check::safety(14, "sync-before-register-vote");
+/// A copy that its sender removes next is in a durable batch of the log when a node acks it.
+pub(super) const HAND_OFF: Check = Check::safety(1, "sync-before-hand-off-ack");
+
+/// Checks the objects for which a node has vouched.
+pub(super) fn check_objects(node: NodeNo, steps: &[(u64, Step)], found: &mut Ledger) {
+    let (mut logged, mut batches) = (0, BTreeMap::new());
+    for &(at_ns, step) in steps {
+        if let Step::Started = step {
+            (logged, batches) = Default::default();
+        } else if let Step::Logged(batch) = step {
+            logged = batch;
+        } else if let Step::Written { entry, batch } = step {
+            batches.entry((entry.word, entry.digest)).or_insert(batch);
+        } else if let Step::Vouched { word, digest, is_vote } = step {
+            let (check, words) = match is_vote {
+                true => (VOTE, "voted on a register whose state was not synced"),
+                false => (HAND_OFF, "acked data that its sender removes next, before its sync"),
+            };
+            let is_durable = batches.get(&(word, digest)) <= Some(&logged);
+            require(found, check, is_durable, Moment(node, at_ns), words);
+        }
+    }
+}
 
 pub(super) fn check(node: NodeNo, steps: &[(u64, Step)], found: &mut Ledger) {
     let (mut logged, mut batches, mut cases, mut first) = (0, BTreeMap::new(), 0, None);
@@ -38,6 +63,9 @@ pub(super) fn check(node: NodeNo, steps: &[(u64, Step)], found: &mut Ledger) {
                 None
             }
             Step::Replaced
+            | Step::Lasts(_)
+            | Step::Collected
+            | Step::Vouched { .. }
             | Step::Rotted
             | Step::Damaged(..)
             | Step::Compared(..)

@@ -43,7 +43,7 @@ pub(super) fn race_collection(plan: &mut Scenario, rng: &mut Die) {
         }
     }
     let extra_ms = rng.within(100, 500);
-    for to in others {
+    for &to in &others {
         plan.add_fault(
             At::Ms(from_ms),
             WINDOW_MS,
@@ -54,6 +54,15 @@ pub(super) fn race_collection(plan: &mut Scenario, rng: &mut Die) {
         // One replica misses the deletes, and nothing tells it of them soon.
         (plan.settings.hint_bytes_max, plan.settings.anti_entropy_ms) = (Some(1), None);
         plan.add_fault(At::Ms(0), 4_000, FaultKind::Crash { node: slow });
+    } else if plan.owners().len() > plan.copies_max() as usize {
+        // It gets the deletes by anti-entropy, while a fallback cannot deliver its hints of them.
+        let from = rng.sample(&others, 1);
+        plan.add_fault(At::Ms(0), 2_000, FaultKind::Crash { node: slow });
+        plan.add_fault(
+            At::Ms(0),
+            from_ms + 2 * WINDOW_MS,
+            FaultKind::OneWay { from, to: vec![slow] },
+        );
     }
 }
 

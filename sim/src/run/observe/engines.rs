@@ -45,6 +45,12 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
             node::EntriesEnd { low, high } => {
                 Step::Scanned { between: (low.0, high.0), entries, after: read.0 }
             },
+            node::EntryLasts { digest } => Step::Lasts(digest.0),
+            node::TombstoneCollected => Step::Collected,
+            node::StateVoted { key, digest } | node::HandOffAcked { key, digest } => {
+                let is_vote = event.kind == node::StateVoted::NAME;
+                Step::Vouched { word: key.0, digest: digest.0, is_vote }
+            },
             node::BatchWritten { batch } => Step::Logged(batch),
             node::FileTrusted { promise, is_durable } => Step::FileTrusted { promise, is_durable },
             node::LogTrusted { promise, batch } => Step::LogTrusted { promise, batch },

@@ -11,6 +11,7 @@ use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::protocol::{Note, Noted, Probe, Protocol, Record};
 use crate::observed::registers::RegisterStep;
+use crate::observed::witness::Fact;
 use crate::plan::Scenario;
 use crate::run::budget;
 
@@ -205,7 +206,40 @@ impl Reader {
             node::PartitionHandedOff { partition } => Noted::HandedOff(partition.into()),
             node::PartitionRemoved { partition } => Noted::Removed(partition.into()),
             node::AskedInVain { question } => Noted::Missed { question, partition: self.moved },
-            _ => Noted::Register(register_step(event)?),
+            _ => self.fact(event).map(Noted::Fact).or(register_step(event).map(Noted::Register))?,
+        }))
+    }
+
+    fn fact(&self, event: &Event) -> Option<Fact> {
+        Some(match_event!(event.packed(), {
+            node::RingFileStored => Fact::RingFile,
+            node::HoldingsStored { of: (replica, from), mask } => {
+                Fact::Holdings { replica, from, mask }
+            },
+            node::ReplicaResponded { key, replica } => {
+                let partition = key.0.checked_shr(64 - self.partition_bits).unwrap_or(0) as u32;
+                Fact::Responded { replica: replica.0.into(), partition }
+            },
+            node::UnverifiedStored { first, last } | node::RangeUnverified { first, last } => {
+                Fact::Unverified { first: first.0, last: last.0 }
+            },
+            node::CopyServed { key } => Fact::Served(key.0),
+            node::SiblingHeld { key, write } | node::SiblingDropped { key, write } => {
+                let is_held = event.kind == node::SiblingHeld::NAME;
+                let sibling = key.0 ^ write.0;
+                Fact::Sibling { key: *self.words.own.get(&key.0)?, sibling, is_held }
+            },
+            node::UnverifiedValueSent { sibling, to } => {
+                Fact::Offered { sibling: sibling.0, to: *self.words.nodes.get(&to.0)? }
+            },
+            node::VoteSent { round, vote: (replica, settled) } => {
+                Fact::Voted { round: round.0, replica, is_settled: settled == 1 }
+            },
+            node::RoundWon { round, ring } | node::ReadWon { round, ring } => {
+                let is_read = event.kind == node::ReadWon::NAME;
+                Fact::Won { round: round.0, ring: ring.0, is_read }
+            },
+            _ => return None,
         }))
     }
 }

@@ -86,6 +86,7 @@ impl Session {
                 replaced.push((key, own.digest(), Arc::new(keep)));
             }
             if !send.is_empty() {
+                self.note_sent(key, &send);
                 to_send.push((key.clone(), Arc::new(send)));
             }
         }
@@ -103,6 +104,18 @@ impl Session {
             return Err(SessionError::Written);
         }
         self.send(partition, to_send, Ack::Merged).await
+    }
+
+    /// Tells the simulator of the values that the peer is about to get.
+    fn note_sent(&self, key: &Key, sent: &Object) {
+        if !event::ARE_READ || sent.is_register() {
+            return;
+        }
+        let to = event::Member::named(self.shared.cluster.view().name(self.with));
+        for sibling in sent.siblings() {
+            let sibling = event::Hash(key.word() ^ sibling.dot.word());
+            event::UnverifiedValueSent { sibling, to }.note();
+        }
     }
 
     fn is_copying(&self) -> bool {

@@ -15,7 +15,7 @@ use crate::domain::clocks::LocalTime;
 use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
-use crate::domain::quorum::{Level, Slots};
+use crate::domain::quorum::Slots;
 use crate::domain::register::tally::{Progress, Response, Tally, is_quorum, majorities};
 use crate::domain::register::{Ballot, Proposal, Register};
 use crate::domain::ring::{Home, NodeIndex, PartitionId};
@@ -138,9 +138,6 @@ impl Coordinator {
                     } else if (is_voter || offer.is_none()) && before < Some(accepted) {
                         found = Some(state);
                     }
-                    if offer.is_none() && promised != accepted.ballot && agrees {
-                        event::UnsettledCounted { key: key.token() }.note();
-                    }
                     Response::Vote
                 }
             };
@@ -148,7 +145,7 @@ impl Coordinator {
                 Progress::Won => {
                     let state = found.unwrap_or_default();
                     if event::ARE_READ {
-                        note_win(view, key, offer.unwrap_or(&state), tally.voted());
+                        note_win(view, head, key, offer.map(Arc::as_ref), &state);
                     }
                     let is_accept =
                         offer.is_some_and(|offer| offer.register().accepted != Proposal::default());
@@ -268,13 +265,17 @@ fn lacks_live_vote(view: &View, partition: PartitionId, voted: Slots) -> bool {
     view.homes(partition).iter().any(|home| !has_voted(home) && view.is_live(home.node))
 }
 
-/// Tells the simulator that `voted` have decided for `state`. A promise has no proposal.
-fn note_win(view: &View, key: &Key, state: &Object, voted: Slots) {
-    let proposal = state.register().accepted;
+/// Tells the simulator that a round has decided for `offer`, or found `state`.
+/// A promise has no proposal.
+fn note_win(view: &View, head: RequestHead, key: &Key, offer: Option<&Object>, state: &Object) {
+    let proposal = offer.unwrap_or(state).register().accepted;
     if proposal != Proposal::default() {
         event::ProposalChosen { key: key.token(), proposal: event::Hash(proposal.word()) }.note();
     }
-    if !is_quorum(&view.ring().record().write_needs(Level::Global, view.datacenter()), voted) {
-        event::MinorityDecided { key: key.token() }.note();
+    let round = event::Hash(key.token().0 ^ head.request_id);
+    let ring = event::Hash(view.ring().record().digest());
+    match offer {
+        Some(_) => event::RoundWon { round, ring }.note(),
+        None => event::ReadWon { round, ring }.note(),
     }
 }

@@ -34,10 +34,6 @@ fn declared(line: &str) -> Option<(&str, u8, &str)> {
 
 /// What the check in the line `at` demands.
 fn demand(lines: &[&str], at: usize) -> String {
-    // A self-check is followed by the words of its violation.
-    if let Some(words) = lines[at + 1].trim().strip_prefix('"') {
-        return format!("No node reports that it {}.", words.trim_end_matches("\","));
-    }
     let comment = lines[..at].rsplit(|line| !line.starts_with("///")).next().unwrap();
     assert!(!comment.is_empty(), "say in a doc comment what this demands: {}", lines[at]);
     paragraphs(comment, "///").remove(0)
