@@ -322,7 +322,7 @@ impl Watch<'_> {
             |node| self.processes_of(node).map(|own| own.start_ns).filter(|ns| *ns <= at_ns).max();
         let (start_ns, records) = (started_ns(subject)?, &self.evidence.protocol.records);
         let since_ns = started_ns(observer)?.max(start_ns);
-        let earlier = &records[..records.partition_point(|record| record.at_ns <= at_ns)];
+        let earlier = &records[..records.partition_point(|record| record.at_ns < at_ns)];
         for record in earlier.iter().rev().take_while(|record| record.at_ns >= since_ns) {
             let is_own =
                 record.subject == subject && [record.observer, subject].contains(&observer);

@@ -349,7 +349,7 @@ fn old_hints_excuse_no_lost_write() {
 
 #[test]
 fn an_old_goodbye_counts_only_until_the_observer_has_the_new_record() {
-    for (observer, known_ms, is_wrong) in [(1, 290, true), (1, 301, false), (2, 290, false)] {
+    for (observer, known_ms, is_wrong) in [(1, 299, true), (1, 300, false), (2, 290, false)] {
         let processes = [(3, 0, Some(50)), (3, 100, None)];
         let mut run = Observed::from(cluster(3, &processes, "1>3:stopped@300"));
         run.membership.as_mut().unwrap().processes[0].end = Some((50 * MS, Ending::Exit));
