@@ -307,6 +307,7 @@ const MEMBERSHIP: &[Bug] = &[
     ("no-member-helps-to-ping", "a silent member is not pinged through others"),
     ("own-pause-is-not-noticed", "after a pause, a node blames the others for the silence"),
     ("old-goodbye-stops-the-new-process", "a late goodbye counts for the member's next process"),
+    ("old-pings-count-for-the-new-process", "a process is down for pings from before its start"),
     ("goodbye-is-ignored", "a member that stops is taken for live"),
     ("forgotten-proxy-is-not-reported", "a node that missed a proxy's death gets no second report"),
     ("remote-suspect-waits-for-chance", "a node does not ask the datacenter of a suspect"),

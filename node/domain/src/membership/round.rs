@@ -22,6 +22,7 @@ use std::net::SocketAddr;
 use rand::Rng;
 
 use super::members::{Entry, Slot};
+use super::probing::Probe;
 use super::types::{Effects, Event, Health, MEMBERS_MAX, MemberInfo};
 use super::wire::{
     Header, MESSAGE_BYTES_MAX, Message, News, Record, Summary, Suspicion, Version, Versions,
@@ -568,6 +569,10 @@ impl Machine {
         // Generations rise while a process runs. That alone is no event.
         let generation = record.info.generation;
         let changed = record.info != MemberInfo { generation, ..known.clone() };
+        if record.info.process != known.process && !mutant("old-pings-count-for-the-new-process") {
+            // The pings so far may be from before its start.
+            entry.probe = Probe::Idle;
+        }
         let name = record.info.name.clone();
         let beat = record.version.beat;
         self.admission.note_process(record.info.gossip, record.info.process);
