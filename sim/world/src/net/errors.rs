@@ -44,7 +44,7 @@ impl World {
     pub(super) fn try_call(&mut self, call: Call, peer: SocketAddr) -> io::Result<()> {
         let process = self.current();
         let share = self.net.host(process.machine).failing_share;
-        if share <= 0.0 || peer.ip().is_loopback() || !self.net.rng.random_bool(share) {
+        if share <= 0.0 || self.is_localhost(peer.ip()) || !self.net.rng.random_bool(share) {
             return Ok(());
         }
         let error = call.errors()[self.net.rng.random_range(0..call.errors().len())];
