@@ -5,6 +5,7 @@
 //! machines on, every node ready          t = 0 for the plan's times
 //!   faults begin and end, clients do their operations
 //! faults_ms: every fault ends, what is down starts, clients finish what they began
+//!   after a disaster: the recovery       in time, or the run is stuck
 //!   with outages: the core works alone   in time, or the oracle accuses
 //!   every node ready again               in time, or the run is stuck
 //!   the ring changed, its data moved     in time, or the run is stuck
