@@ -4,6 +4,7 @@
 //! [`judge`](crate::oracle::judge) without the parts here. So the default of each part means
 //! "unknown", and leads to no violation.
 
+pub(crate) mod calm;
 pub(crate) mod contract;
 pub(crate) mod core;
 pub(crate) mod crowd;

@@ -3,9 +3,10 @@
 
 use std::ops::Range;
 
-use crate::history::{Operation, Target};
+use crate::history::{Operation, RingTaken, Target};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
+use crate::observed::calm::has_calm;
 use crate::observed::protocol::Noted;
 
 /// Without faults, a node connects to one that it has heard, and has its ring, in this time.
@@ -25,16 +26,11 @@ pub(super) fn was_calm(
         Target::Machine(machine) => is_one(machine),
         Target::Link { from, to } => is_one(from) && is_one(to),
     });
-    let ends = faults.clone().map(|d| d.end_ns).filter(|ns| *ns > span.start);
-    ends.chain([span.start]).any(|calm_ns| {
-        let until_ns = calm_ns.saturating_add(for_ns);
-        until_ns <= span.end
-            && faults.clone().all(|d| d.end_ns <= calm_ns || d.start_ns >= until_ns)
-    })
+    has_calm(faults.map(|d| d.start_ns..d.end_ns).collect(), for_ns, span)
 }
 
 /// True if `node` has been behind the others ever since it got its directory, and has heard of no
-/// newer ring that it could have fetched by `at_ns`.
+/// newer ring that it could have fetched by `at_ns`. It must hear of one in [`LEARNED_NS`].
 pub(super) fn is_unaware(evidence: &Observed, node: NodeNo, at_ns: u64) -> bool {
     let ends = evidence.replacements(node).map(|d| d.end_ns).filter(|end_ns| *end_ns <= at_ns);
     let Some(replaced_ns) = ends.max().filter(|ns| !evidence.is_removal(node, *ns)) else {
@@ -47,7 +43,12 @@ pub(super) fn is_unaware(evidence: &Observed, node: NodeNo, at_ns: u64) -> bool 
             return false;
         }
     }
-    if own >= newest {
+    let must_have_told = |taken: &RingTaken| {
+        let span = taken.at_ns.max(replaced_ns)..at_ns;
+        taken.number > own && was_calm(evidence, &[node, taken.node], LEARNED_NS, span)
+    };
+    let nodes = NodeNo::first(evidence.datacenters.len());
+    if own >= newest || nodes.filter_map(|at| evidence.stored_ring(at, at_ns)).any(must_have_told) {
         return false;
     }
     let notes = &evidence.protocol.notes;

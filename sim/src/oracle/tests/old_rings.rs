@@ -198,3 +198,13 @@ fn a_request_meets_old_holders_only_through_a_directory_from_before_the_change()
         assert_eq!(run.holders(KeyIndex(0), NodeNo(2), 300 * MS, 400 * MS)[0], holders);
     }
 }
+
+#[test]
+fn an_empty_node_must_hear_of_the_ring_within_15_s_without_faults() {
+    for (taken_ms, expected) in [(15_199, "ring-unheard"), (15_200, "violation")] {
+        let mut run = changed("", &[2]);
+        run.rings.held = vec![held(4, 101, None), held(1, taken_ms, Some(15_400))];
+        run.disturbances = vec![during(0, 200, Effect::RolledBack.on(node(1)))];
+        assert_eq!(verdict(&run, "one-holder"), expected);
+    }
+}
