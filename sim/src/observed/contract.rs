@@ -12,7 +12,7 @@ pub(crate) const GRACE_NS: u64 = 90_000_000_000;
 
 /// The allowance of `plan`. From a known state there is none.
 pub(crate) fn grace_ns(plan: &Scenario) -> u64 {
-    if plan.is_rough() { GRACE_NS } else { 0 }
+    if plan.has_grace() { GRACE_NS } else { 0 }
 }
 
 /// The terms of one run. Without a plan there are no marks, and there is no budget.

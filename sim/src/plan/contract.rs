@@ -37,7 +37,7 @@ impl Scenario {
     }
 
     /// True if its faults are too arbitrary for the recovery times of the manual.
-    pub(crate) fn is_rough(&self) -> bool {
+    pub(crate) fn has_grace(&self) -> bool {
         // A node restarts to join again, at a time that the plan does not fix.
         let may_restart = self.extras.autojoin_s.is_some() && self.changes.len() > 1;
         self.incidents().is_none() || !self.is_within_budget() || may_restart

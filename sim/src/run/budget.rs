@@ -337,6 +337,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_ring_change_gets_the_grace_only_beyond_the_budget() {
+        let mut plan = Scenario::from_json(include_str!("canonical.json")).unwrap();
+        for (node, expected_s) in [(1, 60), (2, 150)] {
+            let what = crate::plan::FaultKind::WipedDisk { node: crate::machine::NodeNo(node) };
+            let fault = crate::plan::Fault { what, ..plan.faults[0].clone() };
+            plan.faults.push(fault);
+            assert_eq!(move_time(&plan).as_secs(), expected_s);
+        }
+    }
+
+    #[test]
     fn a_datacenter_that_joins_counts_for_convergence() {
         let adds_second = |plan: &Plan| {
             let mut joined = plan.changes.iter().flat_map(|change| &change.join);
