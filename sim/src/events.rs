@@ -46,6 +46,17 @@ pub(crate) const EXTRAS: &[&str] = Names::of(&[operator::ALL], &[Role::Counted])
 /// What the oracle counts and does not accuse.
 pub const ORACLE: &[&str] = &["false_sibling", "timed_answer"];
 
+/// The event that marks the situation for which a plan of an earlier release guards `event`.
+pub(crate) fn present_name(event: String) -> String {
+    match event.as_str() {
+        operator::SkippedRingChange::NAME | operator::SkippedFinalRingCheck::NAME => {
+            operator::DisasterRecovered::NAME.to_owned()
+        }
+        operator::SkippedMisledStart::NAME => operator::NeighborArrived::NAME.to_owned(),
+        _ => event,
+    }
+}
+
 /// All events of a run: those of nodes, of the world, of clients and of the operator.
 #[cfg(any(madsim, test))]
 pub(crate) fn all() -> impl Iterator<Item = &'static starling_events::Kind> {

@@ -167,7 +167,9 @@ impl<'de> Visitor<'de> for File {
             }
         }
         let extras = Extras::deserialize(split.extras).map_err(de::Error::custom)?;
-        Ok(Scenario { plan, extras, later, aims, guards: split.guards.unwrap_or_default() })
+        let mut guards = split.guards.unwrap_or_default();
+        guards.events = guards.events.into_iter().map(crate::events::present_name).collect();
+        Ok(Scenario { plan, extras, later, aims, guards })
     }
 }
 

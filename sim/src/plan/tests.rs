@@ -241,3 +241,12 @@ fn each_regression_plan_says_what_it_guards() {
         assert!(!plan.about.is_empty(), "{} has no `about`", file.display());
     }
 }
+
+#[test]
+fn a_guard_of_an_earlier_release_is_read_as_its_successor() {
+    let text = include_str!("../../../seeds/three-voters-are-wiped.json");
+    for old in ["skipped_ring_change", "skipped_final_ring_check"] {
+        let plan = Scenario::from_json(&text.replace("disaster_recovered", old)).unwrap();
+        assert_eq!(Vec::from_iter(plan.guards.events), ["disaster_recovered"]);
+    }
+}
