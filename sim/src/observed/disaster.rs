@@ -25,12 +25,28 @@ impl Observed {
         self.disaster = from_ns.map(|start| Range { start, end: u64::MAX });
     }
 
-    /// Notes that the cluster was whole at `at_ns`, and that all its nodes had this ring.
-    #[cfg_attr(not(any(madsim, test)), expect(dead_code, reason = "only a run has an operator"))]
-    pub(crate) fn recover(&mut self, at_ns: u64, number: u64, digest: u64) {
+    /// Finds the disaster in public evidence, which shows a recovery only in its rings. Evidence
+    /// without rings has no agreement that a disaster could break.
+    pub(crate) fn find_recorded_disaster(&mut self) {
+        if self.rings.taken.is_empty() && self.rings.seen.is_empty() {
+            return;
+        }
+        self.find_disaster();
+        if let Some(ring) = self.rings.taken.iter().find(|ring| ring.number >= RECOVERED) {
+            self.end_disaster(ring.at_ns);
+        }
+    }
+
+    fn end_disaster(&mut self, at_ns: u64) {
         if let Some(span) = self.disaster.as_mut().filter(|span| span.start <= at_ns) {
             span.end = at_ns;
         }
+    }
+
+    /// Notes that the cluster was whole at `at_ns`, and that all its nodes had this ring.
+    #[cfg_attr(not(any(madsim, test)), expect(dead_code, reason = "only a run has an operator"))]
+    pub(crate) fn recover(&mut self, at_ns: u64, number: u64, digest: u64) {
+        self.end_disaster(at_ns);
         let nodes = NodeNo::first(self.datacenters.len());
         let taken = &mut self.rings.taken;
         let place = taken.partition_point(|ring| ring.at_ns < at_ns);

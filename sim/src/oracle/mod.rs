@@ -169,7 +169,7 @@ pub struct Counted {
 /// [`Malformed`] when the evidence contradicts itself.
 pub fn judge_counting(evidence: &Evidence) -> Result<(Vec<Violation>, Counted), Malformed> {
     let mut observed = Observed::from(evidence.clone());
-    observed.find_disaster();
+    observed.find_recorded_disaster();
     let (ledger, counted) = judge_observed(&observed)?;
     Ok((ledger.violations.into_iter().map(|(_, violation)| violation).collect(), counted))
 }

@@ -159,6 +159,9 @@ fn a_ring_is_forgotten_only_beyond_the_budget_and_with_half_of_its_voters() {
         assert_eq!(verdict(&run), expected, "the recovered ring may have an old number");
         split.recover(300 * MS, 2, 0);
         assert_eq!(verdict(&split), "violation", "a rival after the recovery");
+        let public = |run: &Observed| crate::oracle::judge(run).unwrap().len();
+        assert_eq!(public(&split), 1);
+        assert_eq!(public(&run), usize::from((wiped, at_ms) != (2, 200) && !has_budget));
     }
 }
 
