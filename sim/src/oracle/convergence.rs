@@ -11,8 +11,8 @@
 //! some of them. Others do not take it back from a read. So there it counts as nothing. An expired
 //! value is such a tombstone: it has an expiry, and the read of all home replicas shows no value.
 //!
-//! Exemption `no-anti-entropy`: The plan switches anti-entropy off. `convergence` then exempts only
-//! a collected key.
+//! Exemption `no-anti-entropy`: The plan switches anti-entropy off, and the check is about its
+//! work. `convergence` then exempts only a collected key.
 //!
 //! Exemption `not-awaited`: Even seeds do not wait for the collection, so that their final reads
 //! see tombstones.

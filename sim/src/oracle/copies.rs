@@ -8,16 +8,9 @@
 //! of a hint's owner once a hint of the key was too old. Under `sync: interval`, it also excuses a
 //! write that a node may have acked and lost before its sync. It judges nothing while a hint is
 //! left, which is a violation by itself.
-//!
-//! Exemption `acks-undone`: Faults may have undone all acks of the write.
-//!
-//! Exemption `not-synced`: With `sync: interval`, a node died before it had to sync the write.
-//!
-//! Exemption `hints-left`: `hints-drained` has failed.
 
 use super::handoff::may_be_unsynced;
 use super::knowledge::{KeyView, Known};
-use super::steps::first_of;
 use super::story::{Story, list};
 use crate::history::Operation;
 use crate::machine::NodeNo;
@@ -38,17 +31,14 @@ pub(super) fn check(
     let of_key = evidence.unrepaired.iter().filter(|copy| copy.key == view.key);
     let known: Vec<(NodeNo, Known)> =
         of_key.map(|copy| (copy.node, view.known_by(&copy.got))).collect();
-    if known.is_empty() {
+    if known.is_empty() || has_hints {
         return;
     }
     for (at, attempt) in
         view.attempts.iter().enumerate().filter(|(_, attempt)| attempt.op.is_acked())
     {
-        let why = first_of([
-            (has_hints, "hints-left"),
-            (!attempt.acked, "acks-undone"),
-            (is_unsynced(evidence, attempt.op), "not-synced"),
-        ]);
+        let unsynced = is_unsynced(evidence, attempt.op).then_some("not-synced");
+        let why = attempt.acks.undone(u64::MAX).or(unsynced);
         if !found.count(COPIES, why) {
             continue;
         }

@@ -15,9 +15,6 @@
 //! this very hint reached `hints.age_s`.
 //!
 //! Exemption `removed-node`: The node that kept this very hint was removed from the ring.
-//!
-//! Exemption `no-anti-entropy`: The plan switches anti-entropy off. This applies only to
-//! `repair-time`.
 
 use super::steps::first_of;
 use super::story::seconds;

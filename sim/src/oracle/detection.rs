@@ -38,8 +38,6 @@
 //!
 //! Exemption `link-fault`: The node's links to two others were bad, which makes two reporters.
 //! `unreachable` needs only one, and so does a node that knows of no third member.
-//!
-//! Exemption `run-ended`: The run ended less than a bound after the last fault.
 
 mod incidents;
 mod outages;

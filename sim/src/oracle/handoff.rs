@@ -16,13 +16,12 @@
 //!
 //! [`lost`](super::lost) and [`copies`](super::copies) see whether the write itself survives.
 //!
-//! Exemption `not-synced`: The holder died within 200 ms after it stored the hint, which may not
-//! have been in the log yet. Pauses, disk faults and the 10 s after those do not count.
+//! Exemption `not-synced`: A node died within 200 ms after it stored a hint, or a write under
+//! `sync: interval`. Pauses, disk faults and the 10 s after those do not count.
 //!
-//! Exemption `disk-lost-data`: The holder's disk was rolled back or lost data since. An earlier
-//! rollback counts if a later process reports that it quarantines its hints.
-//!
-//! Exemption `run-ended`: The run was cut short.
+//! Exemption `disk-lost-data`: The holder's disk was rolled back or lost data since it stored or
+//! dropped the hint. For a stored one, an earlier rollback counts if a later process reports that
+//! it quarantines its hints.
 
 use std::collections::{BTreeMap, BTreeSet};
 

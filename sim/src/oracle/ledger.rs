@@ -3,6 +3,8 @@
 //! A *case* is one thing that a check is about: a request, a write, a hint. It counts as *checked*
 //! if a wrong outcome would have been a violation, whatever its real outcome was. Otherwise it is
 //! *exempt*, for one named reason.
+//!
+//! Exemption `run-ended`: The run was cut short, or ended before the case was due.
 
 use std::collections::BTreeMap;
 

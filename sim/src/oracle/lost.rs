@@ -11,8 +11,6 @@
 //!
 //! A write is exempt if faults may have [undone](super::undone) all its acks. In an LWW bucket, an
 //! earlier write may win within the injected `clock-skew`.
-//!
-//! Exemption `no-final-read`: The run was cut short.
 
 use super::Violation;
 use super::knowledge::{Attempt, KeyView, Reading};
@@ -39,7 +37,7 @@ pub(super) fn check(
         let check =
             if last_power_loss_ns >= Some(attempt.op.start_ns) { DURABILITY } else { LOST_WRITE };
         let Some(last) = last else {
-            found.count(check, Some("no-final-read"));
+            found.count(check, Some("run-ended"));
             continue;
         };
         let undone = attempt.acks.lost_for_good();

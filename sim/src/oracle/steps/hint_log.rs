@@ -4,8 +4,6 @@
 //! delivered one back, a value may return whose tombstone was collected since.
 //!
 //! Exemption `not-synced`: The removal of the hint was not durable yet.
-//!
-//! Exemption `disk-lost-data`: The disk has lost the removal of the hint.
 
 use std::collections::BTreeMap;
 

@@ -39,8 +39,6 @@
 //! disk fault within 10 s.
 //!
 //! Exemption `limit-reached`: A node that takes part refused a request or a hint at a limit.
-//!
-//! Exemption `run-ended`: The run ended within the bound.
 
 mod copies;
 mod engines;
