@@ -563,5 +563,6 @@ pub(super) const LOAD: &[Bug] = &[
     ("rewrites-take-the-working-space", "promises and renewals take the room of compaction"),
     ("lost-log-takes-writes", "a node goes on to ack writes after its log was removed"),
     ("lagging-proposer-keeps-its-keys", "a proxy ignores a proposer's slow links to its replicas"),
+    ("coordinator-is-blamed-for-a-replica", "a wait for all replicas marks a coordinator as slow"),
     ("slow-node-keeps-its-place", "reads and forwarded writes go to a slow node as to any other"),
 ];

@@ -188,8 +188,11 @@ impl Coordinator {
             }
         };
         let nodes = self.order_by_speed(&view, head, nodes).await;
-        // A wait for the WAN says nothing about the coordinator.
-        let is_local = !matches!(write.w, Level::Each | Level::Global);
+        // A wait for the WAN or for the slowest replica says nothing about the coordinator. It
+        // would drive the next writes to the very replica that the others wait for.
+        let needs_all = usize::from(self.acks_needed(write.w)) >= view.homes_here(key).len()
+            && !mutant("coordinator-is-blamed-for-a-replica");
+        let is_timed = !needs_all && !matches!(write.w, Level::Each | Level::Global);
         let mut disk_refusals = Vec::new();
         for &node in &nodes {
             if view.me() == Some(node) && !write.fallback && self.own_replica(key.token()).is_none()
@@ -205,7 +208,7 @@ impl Coordinator {
             }
             event::WriteForwarded { key: key.token(), to: node }.note();
             times.ask(None, node);
-            let timer = is_local.then(|| view.time_call(node, CallKind::Write));
+            let timer = is_timed.then(|| view.time_call(node, CallKind::Write));
             let reply = peer.call(head, write).await;
             if let Some(timer) = timer {
                 timer.stop(reply.is_ok());
