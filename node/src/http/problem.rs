@@ -173,6 +173,12 @@ impl Problem {
         Self::new(StatusCode::REQUEST_TIMEOUT, "body-too-slow", detail)
     }
 
+    /// 408: the socket failed while the body arrived. Nothing was stored.
+    pub(super) fn body_lost(cause: &std::io::Error) -> Self {
+        let detail = format!("the body could not be received: {cause}. Send the request again");
+        Self::new(StatusCode::REQUEST_TIMEOUT, "bad-body", detail)
+    }
+
     /// 503: the node is full and did nothing.
     pub fn overloaded(after: Duration) -> Self {
         let detail =

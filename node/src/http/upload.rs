@@ -5,6 +5,8 @@
 //! refused body is under way already, the [connection](super::server) reads on for a while.
 //! Otherwise the client could not read why it was refused.
 
+use std::error::Error as _;
+use std::io;
 use std::time::Duration;
 
 use axum::http::HeaderMap;
@@ -18,7 +20,7 @@ use super::body_memory::Reservation;
 use super::connections::{Connection, Phase};
 use super::problem::Problem;
 use super::{App, access};
-use crate::runtime::time;
+use crate::runtime::{mutant, time};
 
 /// Body of a request, which may still be on its way.
 pub(super) struct Upload<'a> {
@@ -141,7 +143,12 @@ async fn gather(
 /// Returns the bytes of a frame. Trailers and the end of the body have none.
 fn data(frame: Option<Result<Frame<Bytes>, hyper::Error>>) -> Result<Bytes, Problem> {
     let frame = frame.transpose().map_err(|error| {
-        Problem::bad_request("bad-body", format!("the body could not be read: {error}"))
+        let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
+        // An error of the operating system says nothing about the request.
+        match cause.filter(|cause| cause.raw_os_error().is_some()) {
+            Some(cause) if !mutant("receive-error-blames-the-client") => Problem::body_lost(cause),
+            _ => Problem::bad_request("bad-body", format!("the body could not be read: {error}")),
+        }
     })?;
     Ok(frame.and_then(|frame| frame.into_data().ok()).unwrap_or_default())
 }

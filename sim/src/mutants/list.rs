@@ -463,6 +463,10 @@ const LIVENESS: &[Bug] = &[
     ("reconnects-after-a-minute", "after a lost connection, a node waits a minute"),
     ("accept-error-ends-the-listener", "a node stops listening to peers after one failed accept"),
     ("receive-error-ends-gossip", "a node stops gossiping after one failed receive"),
+    (
+        "receive-error-blames-the-client",
+        "a failed receive of a body gets 400, which nobody retries",
+    ),
     ("send-error-ends-gossip", "a node stops gossiping after one failed send"),
     ("silent-connection-is-kept", "a node keeps a connection without pongs for a minute"),
     ("awaited-write-does-not-wake-the-log", "a waiting write does not wake the log writer"),
