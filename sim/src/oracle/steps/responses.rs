@@ -18,8 +18,8 @@ use crate::oracle::{Check, Ledger};
 pub(super) const HOLDERS: Check = Check::safety(10, "only-holders-respond");
 /// No copy counts in a read that its engine has marked as unverified, until it was compared.
 pub(super) const VERIFIED: Check = Check::safety(6, "unverified-copy-read");
-/// An unverified copy sends no value to an intact replica that had dropped it before the sender
-/// started.
+/// An unverified copy brings no value back to an intact replica that had dropped it before the
+/// sender started.
 pub(super) const OLD_VALUE: Check = Check::safety(4, "unverified-value-sent");
 /// A round is won only after a majority of each replication factor has sent its votes.
 pub(super) const MAJORITIES: Check = Check::safety(14, "register-majorities");
@@ -68,11 +68,16 @@ pub(super) fn check_offers(evidence: &Observed, found: &mut Ledger) {
             && evidence.rings.cleared.iter().all(|cleared| cleared.node != node)
     };
     let (mut dropped, mut started_ns) = (BTreeMap::new(), BTreeMap::new());
+    let mut offers = BTreeMap::new();
     for note in &evidence.protocol.notes {
         if note.what == Noted::Started {
             started_ns.insert(note.node, note.at_ns);
         } else if let Noted::Fact(Fact::Sibling { key, sibling, is_held }) = note.what {
             dropped.insert((note.node, sibling), (!is_held).then_some((key, note.at_ns)));
+            if is_held && let Some(offer) = offers.remove(&(note.node, sibling)) {
+                let words = format!("sent an unverified value, which came back at {}", note.node);
+                report(found, OLD_VALUE, offer, &words);
+            }
         } else if let Noted::Fact(Fact::Offered { sibling, to }) = note.what
             && is_intact(to)
         {
@@ -84,8 +89,7 @@ pub(super) fn check_offers(evidence: &Observed, found: &mut Ledger) {
             let is_pruned =
                 old.is_some_and(|(key, _)| evidence.pruned.iter().any(|one| one.key == key));
             if found.count(OLD_VALUE, is_pruned.then_some("pruned")) && old.is_some() {
-                let words = format!("sent a value of an unverified copy, which {to} had dropped");
-                report(found, OLD_VALUE, note, &words);
+                offers.insert((to, sibling), note);
             }
         }
     }
@@ -160,11 +164,13 @@ mod tests {
         let drops =
             (2, Noted::Fact(Fact::Sibling { key: KeyIndex(0), sibling: 7, is_held: false }));
         let offers = (1, Noted::Fact(Fact::Offered { sibling: 7, to: NodeNo(2) }));
+        let holds = (2, Noted::Fact(Fact::Sibling { key: KeyIndex(0), sibling: 7, is_held: true }));
         let starts = (1, Noted::Started);
         for (steps, pruned, expected) in [
-            ([drops, starts, offers], 1, Some(OLD_VALUE)),
-            ([drops, starts, offers], 0, None),
-            ([starts, drops, offers], 1, None),
+            ([drops, starts, offers, holds], 1, Some(OLD_VALUE)),
+            ([drops, starts, offers, holds], 0, None),
+            ([holds, drops, starts, offers], 1, None),
+            ([starts, drops, offers, holds], 1, None),
         ] {
             let mut evidence = Observed::default();
             let key = KeyIndex(pruned);
