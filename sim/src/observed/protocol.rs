@@ -56,8 +56,6 @@ pub(crate) enum Noted {
     RingHeard { ring: u64, from: NodeNo, start_ns: u64 },
     /// It built the first ring from its configuration.
     FirstRingBuilt,
-    /// It synced a file.
-    FileSynced,
     /// It synced a directory.
     DirectorySynced,
     /// It began to write a batch to its log.

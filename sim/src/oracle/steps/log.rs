@@ -8,10 +8,10 @@
 //!    that counts on it, though it had nothing else to write;
 //! 4. a vote for a ring without a sync since the question;
 //! 5. a batch in a new segment whose directory was not synced;
-//! 6. a replica that is handed over without a sync since the decision.
+//! 6. a replica that is handed over without a new ring file since the decision.
 //!
-//! **Excuses** for 3 a pause of the process. Any file counts as the one that should be synced, so
-//! this misses a bug while the node writes tables.
+//! **Excuses** for 3 a pause of the process. For 1, 2 and 4, any file counts as the one that should
+//! be synced, so this misses a bug while the node writes tables.
 //!
 //! Exemption `batch-unseen`: The batch was durable before the start, or the process died before it
 //! began to write it.
@@ -23,6 +23,7 @@ use super::{Process, report, require};
 use crate::history::{Did, Effect, Step, Vote};
 use crate::observed::Observed;
 use crate::observed::protocol::{Note, Noted};
+use crate::observed::witness::Fact;
 use crate::oracle::{Check, Ledger};
 
 /// With `sync: always`, and for a delivered hint, a node syncs before it acks.
@@ -33,7 +34,7 @@ const INTERVAL: Check = Check::liveness(11, "sync-interval");
 const SEGMENT: Check = Check::safety(11, "sync-new-segment");
 /// A node syncs before it votes for a ring.
 const VOTE: Check = Check::safety(10, "sync-before-vote");
-/// A node syncs before it gives a replica away.
+/// A node syncs its ring file before it gives a replica away.
 const HAND_OVER: Check = Check::safety(10, "sync-before-hand-over");
 
 /// The exemption for a batch that was durable before the start, or died with the process.
@@ -84,10 +85,10 @@ pub(super) fn check_files(process: &[&Note], found: &mut Ledger) {
             require(found, SEGMENT, is_named, note, words);
         } else if let Noted::HandOverBegun(partition) = note.what {
             unsaved.insert(partition);
-        } else if note.what == Noted::FileSynced {
+        } else if note.what == Noted::Fact(Fact::RingFile) {
             unsaved.clear();
         } else if let Noted::HandedOver(partition) = note.what {
-            let words = "handed a replica over, and synced nothing before";
+            let words = "handed a replica over, and did not save its ring file before";
             require(found, HAND_OVER, !unsaved.contains(&partition), note, words);
         }
     }

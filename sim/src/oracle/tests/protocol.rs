@@ -9,6 +9,7 @@ use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::network::Incident;
 use crate::observed::protocol::{Note, Noted, Probe};
+use crate::observed::witness::Fact;
 use crate::oracle::judge_observed;
 
 const KEY: KeyIndex = KeyIndex(0);
@@ -197,8 +198,8 @@ fn hints_are_delivered_with_several_datacenters_too() {
 #[test]
 fn events_come_in_order() {
     use Noted::{
-        ActorUsed, BatchBegun, DirectorySynced, FileSynced, HandOverBegun, HandedOver,
-        KeptWriteDropped, LogCut, LogStalled, SegmentRolled,
+        ActorUsed, BatchBegun, DirectorySynced, HandOverBegun, HandedOver, KeptWriteDropped,
+        LogCut, LogStalled, SegmentRolled,
     };
     let minted = |dot, is_stored| Noted::Minted { key: KEY, dot, is_stored };
     let digest = |digest, context| Noted::Digested { digest, context };
@@ -222,8 +223,8 @@ fn events_come_in_order() {
         ),
         (
             "sync-before-hand-over",
-            &[HandOverBegun(1), FileSynced, HandedOver(1)],
-            &[FileSynced, HandOverBegun(1), HandedOver(1)],
+            &[HandOverBegun(1), Noted::Fact(Fact::RingFile), HandedOver(1)],
+            &[Noted::Fact(Fact::RingFile), HandOverBegun(1), HandedOver(1)],
         ),
         (
             "writes-since-damage",

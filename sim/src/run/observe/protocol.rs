@@ -147,7 +147,6 @@ impl Reader {
                 Noted::RingHeard { ring: ring.word(), from, start_ns }
             },
             node::FirstRingBuilt => Noted::FirstRingBuilt,
-            world::DiskSync => Noted::FileSynced,
             world::DiskSyncDir => Noted::DirectorySynced,
             node::BatchBegun => Noted::BatchBegun,
             node::SegmentRolled => Noted::SegmentRolled,
