@@ -1,7 +1,7 @@
 //! The background task of anti-entropy. It begins sessions, builds trees, and marks a copy as
 //! verified. The [schedule](crate::domain::anti_entropy::schedule) decides what is due.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -42,9 +42,8 @@ pub(super) struct Scheduler {
     sessions: FuturesUnordered<BoxFuture<'static, NodeIndex>>,
     /// The replicas that the sessions are with.
     partners: BTreeSet<NodeIndex>,
-    /// The scan that builds a tree.
+    /// The scan that builds trees.
     scan: Option<BoxFuture<'static, ()>>,
-    to_scan: VecDeque<u32>,
     /// Marks ranges as verified.
     verification: Option<BoxFuture<'static, ()>>,
     /// Removes writes that were kept apart while their range was unverified.
@@ -70,7 +69,6 @@ impl Scheduler {
             sessions: FuturesUnordered::new(),
             partners: BTreeSet::new(),
             scan: None,
-            to_scan: VecDeque::new(),
             verification: None,
             cleaning: None,
             clean_at: time::now(),
@@ -170,13 +168,13 @@ impl Scheduler {
         let damages = engine.damages();
         // A partition without comparisons would count as verified, so the schedule must know it.
         let mut unverified = unverified(replica);
-        unverified.retain(|partition| {
-            let is_scheduled = self.known.1.binary_search(partition).is_ok();
-            if event::ARE_READ && !is_scheduled {
-                event::RetiredCopyStaysUnverified { partition: *partition }.note();
-            }
-            is_scheduled
-        });
+        let is_scheduled = |partition: &u32| self.known.1.binary_search(partition).is_ok();
+        if event::ARE_READ
+            && let Some(&partition) = unverified.iter().find(|partition| !is_scheduled(partition))
+        {
+            event::RetiredCopyStaysUnverified { partition }.note();
+        }
+        unverified.retain(is_scheduled);
         let again = std::mem::replace(&mut self.damages, damages) != damages;
         shared.schedule().mark_unverified(now, &unverified, again);
         lock(&shared.inherited).retain(|partition, _| unverified.contains(partition));
@@ -223,18 +221,10 @@ impl Scheduler {
             self.partners.insert(batch.with);
             self.sessions.push(Box::pin(session::run(shared.clone(), batch)));
         }
-        let partitions = shared.replica.partitions();
-        let wanting = partitions.take_wanting();
-        if !wanting.is_empty() {
-            let queued: BTreeSet<u32> = self.to_scan.iter().copied().collect();
-            self.to_scan.extend(wanting.iter().filter(|partition| !queued.contains(partition)));
-        }
-        while self.scan.is_none()
-            && let Some(partition) = self.to_scan.pop_front()
-        {
-            // It may have been built since it was queued.
-            if partitions.with_tree(partition, PartitionTree::needs_build) == Some(true) {
-                self.scan = Some(Box::pin(build_tree(shared.clone(), partition)));
+        if self.scan.is_none() {
+            let wanting = shared.replica.partitions().take_wanting();
+            if !wanting.is_empty() {
+                self.scan = Some(Box::pin(build_trees(shared.clone(), wanting)));
             }
         }
     }
@@ -338,8 +328,22 @@ async fn clean(replica: Arc<Replica>) {
     }
 }
 
+/// Builds the trees that are `wanted`, one after the other. They are one piece of work, since each
+/// look of the scheduler may go through all partitions.
+async fn build_trees(shared: Arc<Shared>, wanted: Vec<u32>) {
+    let partitions = shared.replica.partitions();
+    for partition in wanted {
+        // It may have been built since it was queued.
+        if partitions.with_tree(partition, PartitionTree::needs_build) == Some(true) {
+            build_tree(&shared, partition).await;
+            // A small tree is built without any wait.
+            task::yield_now().await;
+        }
+    }
+}
+
 /// Builds the tree of `partition` by a scan of its data, as fast as the governor allows.
-async fn build_tree(shared: Arc<Shared>, partition: u32) {
+async fn build_tree(shared: &Shared, partition: u32) {
     let engine = shared.replica.engine();
     let partitions = shared.replica.partitions();
     partitions.begin_build(partition);
