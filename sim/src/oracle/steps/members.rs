@@ -12,9 +12,9 @@
 //! **Excuses** for 2 a process that was started, ended or paused once more at that time, and for 3
 //! other faults of that node, and fewer than two others that knew it and had no fault then.
 //!
-//! Exemption `too-few-observers`: Fewer than two undisturbed nodes knew the stopped one. A goodbye
-//! is one datagram, to the last known address. So after a move, they know each other once the
-//! detection bound has passed and they have marked the moved node up again.
+//! Exemption `too-few-observers`: The stopped process had not met two undisturbed nodes. A goodbye
+//! is one datagram, to the last address that this process has heard of. So after a move, they know
+//! each other once the detection bound has passed and they have marked the moved node up again.
 
 use std::collections::BTreeMap;
 
@@ -106,30 +106,28 @@ fn goodbye(evidence: &Observed, membership: &Membership, process: &Process, foun
         let mut others = faults(evidence, asked_ns, until_ns).filter(|d| d.fault != down);
         !others.any(|d| d.fault.what != Effect::LinkRough && concerns(d.fault, node))
     };
-    let has_address = |observer: NodeNo, subject: NodeNo| {
-        let moves = evidence.network.overlapping(Incident::Moved(subject), 0, until_ns);
-        let Some((moved_ns, _)) = moves.last() else { return true };
+    // What the process takes `subject` for, if it has heard of it at its present address.
+    let known_state = |observer: &Process, subject: NodeNo| {
         let last = membership.beliefs.iter().rfind(|belief| {
-            (belief.observer, belief.subject) == (observer, subject) && belief.at_ns < asked_ns
-        });
+            (belief.observer, belief.subject) == (observer.node, subject)
+                && (observer.start_ns..asked_ns).contains(&belief.at_ns)
+        })?;
+        let moves = evidence.network.overlapping(Incident::Moved(subject), 0, until_ns);
+        let Some((moved_ns, _)) = moves.last() else { return Some(last.state) };
         // Sooner, a late heartbeat from the old address may be what it has heard.
-        moved_ns + membership.down_within_ns <= asked_ns
-            && last.is_some_and(|belief| belief.state == Health::Up && belief.at_ns > moved_ns)
+        let has_address = moved_ns + membership.down_within_ns <= asked_ns
+            && last.state == Health::Up
+            && last.at_ns > moved_ns;
+        has_address.then_some(last.state)
     };
     let knew = |other: &&Process| {
-        let mut beliefs = membership.beliefs.iter().filter(|belief| {
-            belief.observer == other.node
-                && belief.subject == node
-                && (other.start_ns..asked_ns).contains(&belief.at_ns)
-        });
         other.node != node
             && evidence.are_near(other.node, node)
             && other.end.is_none_or(|(end_ns, _)| end_ns > until_ns)
             && is_calm(other.node)
-            && has_address(node, other.node)
-            && has_address(other.node, node)
             && !evidence.link_disturbed(node, other.node, asked_ns, until_ns)
-            && beliefs.next_back().is_some_and(|belief| belief.state == Health::Up)
+            && known_state(process, other.node).is_some()
+            && known_state(other, node) == Some(Health::Up)
     };
     let is_known = membership.processes.iter().filter(knew).count() >= 2;
     let was_heard = membership.beliefs.iter().any(|belief| {

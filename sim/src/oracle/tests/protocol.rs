@@ -408,7 +408,7 @@ fn a_removed_node_is_no_successor_of_a_retired_replica() {
     }
 }
 
-/// n1 stops from 1 s to 1.5 s. The others have seen it as up since 100 ms, and note no goodbye.
+/// n1 stops from 1 s to 1.5 s. It has met the others at 100 ms, and they note no goodbye.
 fn unheard_stop(isolated_until_ms: u64) -> Observed {
     let mut observed = faulty(stepping(&[Did::Start]), Effect::Isolated, 1, isolated_until_ms);
     observed
@@ -418,14 +418,21 @@ fn unheard_stop(isolated_until_ms: u64) -> Observed {
     for node in NodeNo::first(3) {
         let end = (node.0 == 1).then_some((1_500 * MS, Ending::Exit));
         membership.processes.push(Process { node, start_ns: 0, end });
-        membership.beliefs.push(Belief {
-            observer: node,
-            subject: NodeNo(1),
-            at_ns: 100 * MS,
-            state: Health::Up,
-        });
+        for (observer, subject) in [(node, NodeNo(1)), (NodeNo(1), node)] {
+            let belief = Belief { observer, subject, at_ns: 100 * MS, state: Health::Up };
+            membership.beliefs.push(belief);
+        }
     }
     observed
+}
+
+#[test]
+fn a_process_owes_a_goodbye_only_to_members_that_it_has_heard_of() {
+    for (start_ms, expected) in [(100, FAILS), (101, "too-few-observers")] {
+        let mut observed = unheard_stop(900);
+        observed.membership.as_mut().unwrap().processes[0].start_ns = start_ms * MS;
+        assert_eq!(verdict("goodbye-heard", &observed), expected);
+    }
 }
 
 #[test]

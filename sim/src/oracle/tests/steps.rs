@@ -215,6 +215,9 @@ fn a_goodbye_is_heard() {
         };
         let mut beliefs: Vec<Belief> =
             (2..=1 + others).map(|at| belief(at, 100, Health::Up)).collect();
+        for other in 2..=1 + others {
+            beliefs.push(Belief { subject: NodeNo(other), ..belief(1, 100, Health::Up) });
+        }
         if heard {
             beliefs.push(belief(2, 1_010, Health::Stopped));
         }
