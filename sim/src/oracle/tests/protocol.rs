@@ -453,7 +453,8 @@ fn a_goodbye_is_due_once_a_new_address_is_known() {
     for (moved, at_ms, expected) in [
         (1, 50, FAILS),
         (1, 51, "too-few-observers"),
-        (2, 50, "too-few-observers"),
+        (2, 50, FAILS),
+        (2, 51, "too-few-observers"),
         (2, 3_000, FAILS),
     ] {
         let mut observed = unheard_stop(900);
