@@ -117,7 +117,9 @@ fn nodes_meet_while_the_secret_changes() {
 #[test]
 fn a_certificate_is_that_of_one_member() {
     let cluster = secrets("one");
-    let (n1, n2) = (tls(&cluster, "n1"), tls(&cluster, "n2"));
+    // The random bytes of a certificate would now and then contain a short name.
+    let name = "the-first-node";
+    let (n1, n2) = (tls(&cluster, name), tls(&cluster, "n2"));
     let certificate = block_on(async {
         let (a, b) = sockets().await;
         let (_, accepted) =
@@ -125,12 +127,12 @@ fn a_certificate_is_that_of_one_member() {
         let Ok(Accepted::Encrypted(stream)) = accepted else { panic!("it is encrypted") };
         stream.certificate().unwrap()
     });
-    assert!(n2.is_of_member(&certificate, "n1"));
+    assert!(n2.is_of_member(&certificate, name));
     assert!(!n2.is_of_member(&certificate, "n2"));
     let bytes = String::from_utf8_lossy(&certificate).into_owned();
-    assert!(!bytes.contains("n1"), "a stranger does not learn the name");
+    assert!(!bytes.contains(name), "a stranger does not learn the name");
     let stranger = tls(&secrets("two"), "n2");
-    assert!(!stranger.is_of_member(&certificate, "n1"), "a stranger cannot try names");
+    assert!(!stranger.is_of_member(&certificate, name), "a stranger cannot try names");
 }
 
 #[test]
