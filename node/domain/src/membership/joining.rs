@@ -2,7 +2,8 @@
 //! configured seeds lead.
 //!
 //! A node without an id joins the cluster that has most of its seeds. Else, after an interval, an
-//! empty one joins the cluster that any seed leads to.
+//! empty one joins the cluster that any seed leads to. Empty nodes that have met each other do so
+//! too, if they have found no ring for a while and none of their names is live in that cluster.
 //!
 //! One cluster has two ids if its founders have once started on empty directories, or while its
 //! nodes get a configured id. A node then takes the id that more of its seeds use. Merged data
@@ -26,6 +27,9 @@ use starling_runtime::time::Instant;
 
 /// Intervals after a start in which members stop taking the last process of its name for live.
 const PREDECESSOR_INTERVALS: u32 = 10;
+
+/// Intervals after a start in which empty nodes that have met may found a cluster of their own.
+const FOUNDING_INTERVALS: u32 = 8;
 
 /// The best cluster so far that knows only a few of this node's seeds.
 #[derive(Clone, Copy)]
@@ -67,13 +71,19 @@ impl Machine {
         let known_seeds = self.known_seeds(notice);
         let is_empty = self.members.values().all(|entry| entry.record.info.is_placeholder());
         let known_directory = notice.deployment.as_ref().and_then(|one| one.receivers_directory);
+        let has_no_rival = notice.deployment.as_ref().is_some_and(|one| !self.has_rival_in(one));
+        let is_offer = if is_empty {
+            notice.answers_summary || known_seeds > 0
+        } else {
+            known_seeds > 0 && has_no_rival && self.has_found_no_cluster(now)
+        };
         let choice = if self.seeds_lead_to(notice)
             || known_directory == Some(self.own.info.node)
             || known_directory.is_some() && mutant("seed-believes-any-namesake")
             || mutant("any-caller-gives-the-cluster-id")
         {
             Choice::Join
-        } else if is_empty && (notice.answers_summary || known_seeds > 0) {
+        } else if is_offer {
             let due = self.belonging.offer.map_or(now + self.options.interval, |best| best.due);
             if self.belonging.offer.is_none_or(|best| known_seeds > best.known_seeds) {
                 self.belonging.offer = Some(Offer { id, from: incoming.from, known_seeds, due });
@@ -91,10 +101,18 @@ impl Machine {
     /// Takes the best offer if its time is over.
     pub(super) fn settle_offer(&mut self, now: Instant, rng: &mut impl Rng, out: &mut Effects) {
         if let Some(offer) = self.belonging.offer.take_if(|offer| now >= offer.due)
-            && !self.hears_a_member()
+            && (!self.hears_a_member() || self.has_found_no_cluster(now))
         {
             self.adopt(offer.id, offer.from, now, rng, out);
         }
+    }
+
+    /// True if neither this node nor a member has a ring, although there was time to found one.
+    fn has_found_no_cluster(&self, now: Instant) -> bool {
+        self.ring == RingNumber::default()
+            && self.newest_ring().is_none()
+            && now >= self.created + self.options.interval * FOUNDING_INTERVALS
+            && !mutant("empty-nodes-keep-to-themselves")
     }
 
     /// True if this node is to give up its id for `theirs`, which the sender of `notice` uses.

@@ -6,6 +6,7 @@ use crate::membership::wire::{Message, decode};
 use crate::membership::{
     ClusterId, Effects, Health, JoinState, MemberInfo, StoredIds, TEXT_BYTES_MAX, hash_of,
 };
+use crate::ring::RingNumber;
 
 const LIVE: Option<ClusterId> = Some(ClusterId(1));
 const TEST: Option<ClusterId> = Some(ClusterId(2));
@@ -69,6 +70,51 @@ fn an_empty_node_gets_the_id_from_a_seed_or_as_the_only_one() {
         net.run_ms(15_000);
         assert_eq!(net.nodes[empty].machine.cluster_id(), LIVE, "{seeds:?}");
         assert_eq!(net.count(empty, Health::Up), 3);
+    }
+}
+
+/// Starts `count` empty nodes, named from `first_name` on. Their seeds are they themselves and the
+/// first node of the live cluster, which they do not reach until they have met.
+fn start_empty_group(net: &mut Net, count: usize, first_name: usize) -> Vec<usize> {
+    let places: Vec<usize> = (10..10 + count).collect();
+    let seeds = [&[0], &places[..]].concat();
+    let mut slots = Vec::new();
+    for (index, at) in places.into_iter().enumerate() {
+        let name = format!("node-{:04}", first_name + index).into();
+        let own = MemberInfo { name, ..process(net, at, at, FormatLevel::CURRENT) };
+        slots.push(start(net, own, &seeds, None));
+    }
+    net.cuts.extend(slots.iter().map(|slot| (*slot, 0)));
+    net.run_ms(5_000);
+    net.cuts.clear();
+    slots
+}
+
+#[test]
+fn empty_nodes_that_meet_each_other_first_join_their_seed() {
+    for count in [2, 3, 6] {
+        let mut net = two_clusters(LIVE);
+        let group = start_empty_group(&mut net, count, 3);
+        net.run_ms(15_000);
+        for slot in group {
+            assert_eq!(net.nodes[slot].machine.cluster_id(), LIVE, "{count}");
+            assert_eq!(net.count(slot, Health::Up), 3 + count);
+        }
+    }
+}
+
+#[test]
+fn empty_nodes_with_a_ring_or_with_live_namesakes_ignore_a_stale_seed() {
+    for (first_name, founds_ring) in [(0, false), (3, true)] {
+        let mut net = two_clusters(LIVE);
+        let group = start_empty_group(&mut net, 3, first_name);
+        if founds_ring {
+            net.call(group[0], |machine, now, _| machine.set_ring(RingNumber::of_word(1), now));
+        }
+        net.run_ms(30_000);
+        for slot in group {
+            assert_eq!(net.nodes[slot].machine.cluster_id(), None, "{first_name}");
+        }
     }
 }
 
