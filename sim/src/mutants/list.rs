@@ -376,6 +376,7 @@ const RINGS: &[Bug] = &[
         "after a restart, an old folder removes data that is nowhere else",
     ),
     ("hand-off-is-not-synced", "the data of an old folder is acked before it is synced"),
+    ("hand-off-takes-itself-for-the-holder", "an old folder never finds a replica's new holder"),
     (
         "starting-node-hides-its-ring",
         "a node on an empty folder takes a restarting cluster for new",

@@ -21,7 +21,7 @@ use crate::domain::object::Object;
 use crate::domain::ring::{NodeIndex, PartitionId};
 use crate::domain::tombstones::watermark::Watermark;
 use crate::rpc::Peer;
-use crate::runtime::time;
+use crate::runtime::{mutant, time};
 use crate::storage::LocalCopy;
 
 /// What another replica holds of the keys, in their order, and what it has collected.
@@ -44,6 +44,14 @@ pub(in super::super) async fn hand_off(
     partition: u32,
     entries: &[(Key, Arc<Object>)],
 ) -> Result<(), SessionError> {
+    if shared.other_homes(partition).is_empty() && !mutant("hand-off-takes-itself-for-the-holder") {
+        // While a replica moves away, the view may still have this node as its holder.
+        let view = shared.cluster.view();
+        if let Some(home) = view.homes(PartitionId(partition)).of_node(view.me()) {
+            let ring = view.ring().number();
+            shared.cluster.note_not_holder(PartitionId(partition), home.replica, home.node, ring);
+        }
+    }
     let resets = Some(shared.schedule().resets());
     let session = |home| Session::new(shared.clone(), home, resets, true);
     let sessions: Vec<Session> = shared.other_homes(partition).into_iter().map(session).collect();
