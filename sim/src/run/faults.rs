@@ -66,10 +66,9 @@ impl Faults {
         Self { common, plan, cluster: Arc::clone(cluster), state: Arc::default() }
     }
 
-    /// The effects that have lasted until `from_ns` or longer. An operator also waits for DNS.
+    /// The effects that have lasted until `from_ns` or longer.
     pub(super) fn effects_since(&self, from_ns: u64) -> Vec<Disturbance> {
         let mut effects = self.effects_so_far();
-        effects.extend(self.dns_outages_so_far());
         effects.retain(|effect| effect.end_ns >= from_ns);
         effects
     }

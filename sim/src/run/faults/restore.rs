@@ -301,7 +301,7 @@ impl Faults {
         let start_ns = starling_world::now();
         loop {
             let outcome = step().await;
-            let effects = self.effects_since(start_ns).into_iter();
+            let effects = self.effects_since(start_ns).into_iter().chain(self.dns_outages_so_far());
             let hindering = effects.filter(|d| d.fault.what != Effect::ClockWrong);
             let calm_ns =
                 starling_world::now() - hindering.fold(start_ns, |ns, d| ns.max(d.end_ns));
