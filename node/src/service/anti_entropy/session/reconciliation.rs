@@ -44,14 +44,29 @@ pub(in super::super) async fn hand_off(
     partition: u32,
     entries: &[(Key, Arc<Object>)],
 ) -> Result<(), SessionError> {
-    if shared.other_homes(partition).is_empty() && !mutant("hand-off-takes-itself-for-the-holder") {
-        // While a replica moves away, the view may still have this node as its holder.
-        let view = shared.cluster.view();
-        if let Some(home) = view.homes(PartitionId(partition)).of_node(view.me()) {
-            let ring = view.ring().number();
-            shared.cluster.note_not_holder(PartitionId(partition), home.replica, home.node, ring);
+    let (view, id) = (shared.cluster.view(), PartitionId(partition));
+    let given_up = view.homes(id).of_node(view.me());
+    let outcome = offer(shared, partition, entries).await;
+    // While a replica moves away, the view may still have this node as its holder. The next
+    // candidate is not asked at first, since it refuses until it has taken the replica over.
+    if outcome.is_err()
+        && let Some(home) = given_up
+        && !mutant("hand-off-takes-itself-for-the-holder")
+    {
+        shared.cluster.note_not_holder(id, home.replica, home.node, view.ring().number());
+        if shared.cluster.view().holder(id, home.replica) != Some(home.node) {
+            return offer(shared, partition, entries).await;
         }
     }
+    outcome
+}
+
+/// One attempt of [`hand_off`], with the live nodes that are believed to hold the partition.
+async fn offer(
+    shared: &Arc<Shared>,
+    partition: u32,
+    entries: &[(Key, Arc<Object>)],
+) -> Result<(), SessionError> {
     let resets = Some(shared.schedule().resets());
     let session = |home| Session::new(shared.clone(), home, resets, true);
     let sessions: Vec<Session> = shared.other_homes(partition).into_iter().map(session).collect();
