@@ -104,6 +104,16 @@ fn empty_nodes_that_meet_each_other_first_join_their_seed() {
 }
 
 #[test]
+fn empty_nodes_that_have_met_have_8_intervals_to_found_a_ring() {
+    let mut net = two_clusters(LIVE);
+    let group = start_empty_group(&mut net, 3, 3);
+    net.run_ms(2_900);
+    for slot in group {
+        assert_eq!(net.nodes[slot].machine.cluster_id(), None);
+    }
+}
+
+#[test]
 fn empty_nodes_with_a_ring_or_with_live_namesakes_ignore_a_stale_seed() {
     for (first_name, founds_ring) in [(0, false), (3, true)] {
         let mut net = two_clusters(LIVE);
