@@ -243,6 +243,11 @@ impl Cluster {
         self.busy_until = self.busy_until.max(now + time);
     }
 
+    /// True while keys, objects or pages are under way.
+    pub(super) fn is_busy(&self) -> bool {
+        self.busy_until > self.journal.now()
+    }
+
     pub(super) fn run_for(&mut self, time: Duration) {
         let end = self.journal.now() + time;
         while let Some(event) = self.timeline.next(&mut self.journal, end) {

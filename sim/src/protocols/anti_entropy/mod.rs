@@ -189,6 +189,10 @@ fn urgent_repair(cluster: &mut Cluster, die: &mut Die) {
 
 /// Nothing happens for some periods.
 fn rest(cluster: &mut Cluster, die: &mut Die) {
+    // An exchange goes on to its end, even if others have made its replicas equal meanwhile.
+    expect(cluster, REPAIR_TRAFFIC, Duration::from_secs(1), |cluster| {
+        cluster.is_busy().then(|| (Topic::General, "equal replicas still exchange keys".to_owned()))
+    });
     cluster.run_for(cluster.period + URGENT);
     cluster.comparisons.clear();
     let (periods, busy) = (die.within(4, 16) as u32, cluster.busy);
