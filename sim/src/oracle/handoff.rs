@@ -26,11 +26,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Violation;
-use super::steps::{DISK_RECOVERY_NS, first_of};
+use super::steps::{first_of, recovered_ns};
 use super::story::seconds;
-use crate::history::{Disturbance, Effect, Fault, HintChange, HintNote, Hints, KeyIndex, Target};
+use crate::history::{Effect, Fault, HintChange, HintNote, Hints, KeyIndex, Target};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
+use crate::observed::calm::after_running;
 use crate::observed::protocol::Noted;
 use crate::oracle::{Check, Ledger};
 
@@ -174,22 +175,10 @@ pub(super) fn may_be_unsynced(
 ) -> bool {
     let own =
         || evidence.disturbances.iter().filter(|d| d.fault.at == Target::Machine(node.into()));
-    let stall = |d: &Disturbance| {
-        let is_disk = d.fault.what == Effect::DiskTrouble;
-        let end_ns = d.end_ns.saturating_add(if is_disk { DISK_RECOVERY_NS } else { 0 });
-        (is_disk || d.fault.what == Effect::Paused).then_some((d.start_ns, end_ns))
-    };
-    let mut stalls: Vec<(u64, u64)> = own().filter_map(stall).collect();
-    stalls.sort_unstable();
+    let stalls = own().filter(|d| matches!(d.fault.what, Effect::DiskTrouble | Effect::Paused));
+    let stalls = stalls.map(|d| d.start_ns..recovered_ns(evidence, node, d)).collect();
     let durable_ns = evidence.hints.as_ref().map_or(u64::MAX, |hints| hints.durable_ns);
-    let (mut synced_ns, mut counted_ns) = (to_ns.saturating_add(durable_ns), to_ns);
-    for (start_ns, end_ns) in stalls {
-        let start_ns = start_ns.max(counted_ns);
-        if start_ns <= synced_ns && end_ns > start_ns {
-            synced_ns = synced_ns.saturating_add(end_ns - start_ns);
-            counted_ns = end_ns;
-        }
-    }
+    let synced_ns = after_running(stalls, to_ns, durable_ns);
     let deaths = own().filter(|d| matches!(d.fault.what, Effect::Down | Effect::PowerLoss));
     // A process that was asked to stop counts as down, and stores until it ends.
     let processes = evidence.membership.iter().flat_map(|membership| &membership.processes);

@@ -35,8 +35,8 @@
 //! Exemption `older-ring`: The node lacks the newest ring. After a removal or a change of N, peers
 //! refuse it.
 //!
-//! Exemption `node-fault`: A node that has to act was down, starting, paused or isolated, or had a
-//! disk fault within 10 s.
+//! Exemption `node-fault`: A node that has to act was down, starting, paused or isolated, or had
+//! run for under 10 s since a disk fault.
 //!
 //! Exemption `limit-reached`: A node that takes part refused a request or a hint at a limit.
 
@@ -68,13 +68,14 @@ use crate::events::node;
 use crate::history::{Did, Disturbance, Effect, Fault, KeyIndex, Step, Target};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
+use crate::observed::calm::after_running;
 use crate::observed::protocol::{Note, Noted};
 use crate::oracle::{Check, Ledger};
 
 const SECOND: u64 = 1_000_000_000;
 
 /// For this long after a disk fault, a node may still retry its log or lack room for writes.
-pub(super) const DISK_RECOVERY_NS: u64 = 10 * SECOND;
+const DISK_RECOVERY_NS: u64 = 10 * SECOND;
 
 /// The events by which a node, or a program in its own evidence, reports a violation of a check.
 const SELF_CHECKS: [(&str, Check); crate::events::SECOND_LOOKS.len()] = [
@@ -238,10 +239,17 @@ fn faults(evidence: &Observed, from_ns: u64, to_ns: u64) -> impl Iterator<Item =
 
 /// True if `node` may have been unable to store anything at some moment of this time.
 fn is_impaired(evidence: &Observed, node: NodeNo, from_ns: u64, to_ns: u64) -> bool {
-    evidence.disturbances.iter().filter(|d| d.fault.hits(node.into())).any(|d| {
-        let recovery_ns = if d.fault.what == Effect::DiskTrouble { DISK_RECOVERY_NS } else { 0 };
-        d.overlaps(from_ns.saturating_sub(recovery_ns), to_ns)
-    })
+    let mut own = evidence.disturbances.iter().filter(|d| d.fault.hits(node.into()));
+    own.any(|d| d.start_ns <= to_ns && from_ns <= recovered_ns(evidence, node, d))
+}
+
+/// When `node` has got over its `fault`. It retries its log and looks for room only while it runs.
+pub(super) fn recovered_ns(evidence: &Observed, node: NodeNo, fault: &Disturbance) -> u64 {
+    if fault.fault.what != Effect::DiskTrouble {
+        return fault.end_ns;
+    }
+    let pauses = evidence.disturbances.iter().filter(|d| d.fault == Effect::Paused.on(node));
+    after_running(pauses.map(|d| d.start_ns..d.end_ns).collect(), fault.end_ns, DISK_RECOVERY_NS)
 }
 
 /// True if the run may have ended before this time.

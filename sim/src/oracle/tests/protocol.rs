@@ -109,6 +109,22 @@ fn a_repair_is_exempt_only_for_its_own_replica_and_link() {
 }
 
 #[test]
+fn a_node_recovers_from_a_disk_fault_only_while_it_runs() {
+    // The fault of n2 ends at 1 s, and the read begins at 12 s.
+    for (paused, from_ms, to_ms, expected) in [
+        (2, 2_000, 3_100, "node-fault"),
+        (2, 2_000, 2_900, FAILS),
+        (2, 0, 1_900, FAILS),
+        (3, 2_000, 3_100, FAILS),
+    ] {
+        let stale = stepping(&[Did::FindBehind { key: KEY, home: NodeNo(2) }]);
+        let mut run = faulty(stale, Effect::DiskTrouble, 2, 1_000);
+        run.disturbances.push(during(from_ms, to_ms, Effect::Paused.on(node(paused))));
+        assert_eq!(verdict("read-repair", &run), expected, "n{paused} {from_ms}..{to_ms}");
+    }
+}
+
+#[test]
 fn each_replica_gets_a_copy_or_a_hint() {
     let write = || {
         let mut observed = keeping(cluster(), 2);
