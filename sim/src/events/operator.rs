@@ -67,6 +67,7 @@ starling_events::events! {
     SkippedRefusalCheck { node: NodeNo } "does not blame a file: n{node} had no DNS at its start";
     SkippedRemoval "lets a node that is up leave, in place of its removal";
     SkippedRestoreCheck "does not check the restored cluster";
+    SkippedRestoreTimeout "waits longer in a restore, since a node has waited for DNS";
     SkippedRestoredKey { place: usize } "does not check a restored key";
     /// No run emits it.
     SkippedRingChange { place: usize } "gives a ring change up";

@@ -10,6 +10,7 @@ mod protocol;
 
 use starling_world::trace::Trace;
 
+pub(super) use self::addresses::dns_awaited_until;
 pub(super) use self::operator::wanted_ring;
 use crate::events::{self, match_event, world};
 use crate::observed::Observed;
@@ -23,7 +24,10 @@ pub(super) fn kinds() -> Vec<&'static str> {
 
 /// Adds all parts to `observed`, whose public evidence is complete.
 pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
-    network::read(plan, trace, observed);
+    // Runs with an earlier release have no steps. Its nodes do not promise today's bounds.
+    if !observed.steps.is_empty() {
+        network::read(plan, trace, observed);
+    }
     addresses::read(plan, trace, observed);
     data::read(plan, trace, observed);
     engines::read(plan, trace, observed);

@@ -300,6 +300,12 @@ pub fn events_of(process: ProcessId, kind: &str) -> Vec<Event> {
     world::with(|w| w.trace.events().filter(is_wanted).copied().collect())
 }
 
+/// Lets `read` look at the trace so far. It must not call into the world.
+#[doc(hidden)]
+pub fn so_far<R>(read: impl FnOnce(&Trace) -> R) -> R {
+    world::with(|w| read(&w.trace))
+}
+
 impl World {
     pub(crate) fn emit(&mut self, process: ProcessId, event: Packed<'static>) {
         let Packed { name: kind, numbers: [a, b] } = event;

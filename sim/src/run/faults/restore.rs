@@ -25,6 +25,7 @@ use crate::machine::NodeNo;
 use crate::plan::restore::ROUNDS;
 use crate::plan::{Comeback, Damage, Directory, TableDamage};
 use crate::run::cluster::Death;
+use crate::run::observe::dns_awaited_until;
 use crate::run::{budget, lock};
 
 /// New keys in each round.
@@ -298,15 +299,28 @@ impl Faults {
     where
         F: Future<Output = Result<T, String>>,
     {
-        let start_ns = starling_world::now();
+        let is_over = |from_ns: u64| {
+            Duration::from_nanos(starling_world::now().saturating_sub(from_ns)) >= TIMEOUT
+        };
+        let mut calm_ns = starling_world::now();
         loop {
             let outcome = step().await;
-            let effects = self.effects_since(start_ns).into_iter().chain(self.dns_outages_so_far());
-            let hindering = effects.filter(|d| d.fault.what != Effect::ClockWrong);
-            let calm_ns =
-                starling_world::now() - hindering.fold(start_ns, |ns, d| ns.max(d.end_ns));
-            if outcome.is_ok() || Duration::from_nanos(calm_ns) >= TIMEOUT {
+            if outcome.is_ok() {
                 return outcome;
+            }
+            for effect in self.effects_since(calm_ns) {
+                if effect.fault.what != Effect::ClockWrong {
+                    calm_ns = calm_ns.max(effect.end_ns);
+                }
+            }
+            if is_over(calm_ns) {
+                // A DNS fault has no effect of its own. The trace shows whether it held a node up.
+                let effects = self.effects_so_far();
+                match trace::so_far(|trace| dns_awaited_until(&self.plan, trace, effects)) {
+                    Some(until_ns) if !is_over(until_ns) => calm_ns = until_ns,
+                    Some(_) | None => return outcome,
+                }
+                trace::add(events::SkippedRestoreTimeout.pack());
             }
             time::sleep(RETRY_AFTER).await;
         }

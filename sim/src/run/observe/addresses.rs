@@ -25,20 +25,10 @@ const RETRY_NS: u64 = 2_300_000_000;
 const SETTLED_NS: u64 = 5_000_000_000;
 
 pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
-    let mut waits: BTreeMap<NodeNo, Vec<Range<u64>>> = BTreeMap::new();
-    for event in trace.events() {
-        let lookup_ms = match_event!(event.packed(), {
-            world::LookupFailed | world::LookupStale => 0,
-            world::LookupDelayed { ms } => ms,
-            _ => continue,
-        });
-        let (node, at_ns) = (NodeNo(event.process.machine.number()), event.at_ns);
-        let end_ns = at_ns + lookup_ms * 1_000_000 + RETRY_NS;
-        let own = waits.entry(node).or_default();
-        if needs_dns(observed, node, own, at_ns) {
-            own.push(at_ns..end_ns);
+    for (node, waits) in dns_waits(trace, observed) {
+        for wait in waits {
             for peer in plan.node_numbers().into_iter().filter(|peer| *peer != node) {
-                add_bad_link(observed, [node, peer], at_ns, end_ns);
+                add_bad_link(observed, [node, peer], wait.start, wait.end);
             }
         }
     }
@@ -51,6 +41,37 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
         }
     }
     observed.disturbances.sort_by_key(|d| (d.start_ns, d.end_ns));
+}
+
+/// The end of the last time for which a lookup has held a node up, in a run that still goes on and
+/// has had these `effects`.
+pub(in crate::run) fn dns_awaited_until(
+    plan: &Scenario,
+    trace: &Trace,
+    effects: Vec<Disturbance>,
+) -> Option<u64> {
+    let mut observed = Observed::default();
+    observed.evidence.disturbances = effects;
+    super::network::read(plan, trace, &mut observed);
+    dns_waits(trace, &observed).into_values().flatten().map(|wait| wait.end).max()
+}
+
+/// The times for which a faulty lookup has held up each node that needed it.
+fn dns_waits(trace: &Trace, observed: &Observed) -> BTreeMap<NodeNo, Vec<Range<u64>>> {
+    let mut waits: BTreeMap<NodeNo, Vec<Range<u64>>> = BTreeMap::new();
+    for event in trace.events() {
+        let lookup_ms = match_event!(event.packed(), {
+            world::LookupFailed | world::LookupStale => 0,
+            world::LookupDelayed { ms } => ms,
+            _ => continue,
+        });
+        let (node, at_ns) = (NodeNo(event.process.machine.number()), event.at_ns);
+        let own = waits.entry(node).or_default();
+        if needs_dns(observed, node, own, at_ns) {
+            own.push(at_ns..at_ns + lookup_ms * 1_000_000 + RETRY_NS);
+        }
+    }
+    waits
 }
 
 /// True if `node` has not settled since its last move or new directory. `waits` are the times for
@@ -117,7 +138,12 @@ fn add_bad_link(observed: &mut Observed, [one, other]: [NodeNo; 2], start_ns: u6
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use starling_world::{Config, machine, time, trace};
+
     use super::*;
+    use crate::events::node;
 
     const S: u64 = 1_000_000_000;
 
@@ -135,6 +161,25 @@ mod tests {
         let waits = [15 * S..17 * S, 50 * S..51 * S];
         let needy = (0..60).filter(|s| needs_dns(&run, node, &waits, s * S));
         assert_eq!(Vec::from_iter(needy), Vec::from_iter((10..22).chain(30..40)));
+    }
+
+    #[test]
+    fn an_operator_waits_only_for_a_lookup_that_a_node_needs() {
+        for (is_wiped, lookup_s, waits) in [(true, 4, true), (true, 6, false), (false, 4, false)] {
+            let plan = Scenario::from_json(include_str!("../canonical.json")).unwrap();
+            let config = Config { seed: 1, wall_start_ms: 0, keep_trace: trace::Keep::All };
+            starling_world::run(config, async move {
+                machine::start(machine::add("n1", [10, 0, 0, 1]), move || async move {
+                    trace::emit(node::EpochsReserved::NAME, 0, 0);
+                    time::sleep(Duration::from_secs(lookup_s)).await;
+                    trace::emit(world::LookupFailed::NAME, 0, 0);
+                });
+                time::sleep(Duration::from_secs(10)).await;
+                let effects = Vec::from_iter(is_wiped.then(|| during(Effect::RolledBack, 1, 0, 0)));
+                let until_ns = trace::so_far(|trace| dns_awaited_until(&plan, trace, effects));
+                assert_eq!(until_ns.map(|ns| ns / S), waits.then_some(6), "{is_wiped} {lookup_s}");
+            });
+        }
     }
 
     #[test]

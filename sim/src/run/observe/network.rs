@@ -25,10 +25,6 @@ const RECONNECT_NS: u64 = 3_500_000_000;
 const NOTICED_NS: u64 = 5_000_000_000;
 
 pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
-    if observed.steps.is_empty() {
-        // Nodes of an earlier release take part, which do not promise today's bounds.
-        return;
-    }
     let words = Words::new(plan, &observed.history.keys);
     let layout = layout(plan, &observed.history);
     let network = &mut observed.network;

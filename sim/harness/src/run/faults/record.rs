@@ -10,8 +10,6 @@ use starling_world::trace;
 
 use super::Faults;
 use crate::effect::{Disturbance, Effect};
-use crate::machine::NodeNo;
-use crate::plan::FaultKind;
 use crate::report::{Report, SKIPPED};
 use crate::run::cluster::Death;
 use crate::run::lock;
@@ -38,35 +36,6 @@ impl Faults {
             Disturbance { fault: what.on(node), start_ns, end_ns }
         });
         state.log.iter().copied().chain(active).chain(held).collect()
-    }
-
-    /// The DNS faults until now on nodes that have moved or got another disk, each as if it had cut
-    /// its node off. These are no effects: such a node may as well have found its peers again.
-    #[doc(hidden)]
-    pub fn dns_outages_so_far(&self) -> Vec<Disturbance> {
-        let state = lock(&self.state);
-        let mut times = state.record.ended.clone();
-        for (place, start_ns) in &state.active {
-            times.push((*place, *start_ns, starling_world::now()));
-        }
-        let has_lost_addresses = |node: NodeNo| {
-            let is_move = |place| self.common(place) == Some(&FaultKind::NewAddress { node });
-            times.iter().any(|(place, ..)| is_move(*place))
-                || state.log.iter().any(|d| d.fault == Effect::RolledBack.on(node))
-        };
-        let mut outages = Vec::new();
-        for &(place, start_ns, end_ns) in &times {
-            if let Some(
-                FaultKind::SlowDns { node, .. }
-                | FaultKind::DnsDown { node }
-                | FaultKind::StaleDns { node },
-            ) = self.common(place)
-                && has_lost_addresses(*node)
-            {
-                outages.push(Disturbance { fault: Effect::Isolated.on(*node), start_ns, end_ns });
-            }
-        }
-        outages
     }
 
     /// Notes that the fault at `place` could not do what it is for. The report counts that.
