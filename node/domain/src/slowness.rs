@@ -15,6 +15,7 @@
 
 use std::time::Duration;
 
+use starling_runtime::mutant;
 use starling_runtime::time::Instant;
 
 /// A new sample has this part in the average.
@@ -28,6 +29,9 @@ const VALID_MAX: Duration = Duration::from_secs(60);
 const EXPECTED: Duration = Duration::from_millis(10);
 /// Pings and syncs that differ by less than this are alike.
 const LAG_NOISE: Duration = Duration::from_millis(5);
+/// So many quick pings in a row end a lag. Until then nodes may disagree about a peer that was
+/// paused, and send one register's commands to rival proposers. It fits the recovery time of 3 s.
+const QUICK_PINGS: usize = 3;
 
 /// What a node tells about its disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -79,7 +83,11 @@ impl RoundTrips {
     pub fn lag(&self) -> Duration {
         let mut sorted = self.last;
         sorted.sort_unstable();
-        sorted[sorted.len() - 2].saturating_sub(2 * self.least())
+        let mut slow = sorted[sorted.len() - 2];
+        if !mutant("lag-outlasts-its-cause") {
+            slow = slow.min(self.last[..QUICK_PINGS].iter().copied().max().unwrap_or_default());
+        }
+        slow.saturating_sub(2 * self.least())
     }
 
     /// The shortest time so far.
@@ -93,8 +101,12 @@ pub fn stands_out(lag: Duration, best: impl FnOnce() -> Option<Duration>) -> boo
     lag > LAG_NOISE && best().is_some_and(|best| lag > 3 * best + LAG_NOISE)
 }
 
-/// The lag that more than half of a node's links have. Zero if that is only noise.
+/// The lag that more than half of a node's links have. Zero if that is only noise, or if it has
+/// a single link, whose lag may as well come from the other end.
 pub fn lag_of_most(mut lags: Vec<Duration>) -> Duration {
+    if lags.len() == 1 && !mutant("lag-outlasts-its-cause") {
+        return Duration::ZERO;
+    }
     lags.sort_unstable();
     let median = lags.get(lags.len().saturating_sub(1) / 2).copied();
     median.filter(|lag| *lag > LAG_NOISE).unwrap_or_default()
@@ -212,7 +224,9 @@ mod tests {
         assert!(!lags(&[1, 50, 50], 20), "all are slow");
         assert!(!lags(&[50, 50, 50], 0), "it is far away");
         assert!(!lags(&[1, 900, 1], 0));
-        assert!(!lags(&[1, 50, 50, 1, 1, 1, 1, 1], 0));
+        assert!(lags(&[1, 50, 50, 1, 1], 0));
+        assert!(!lags(&[1, 50, 50, 1, 1, 1], 0));
+        assert!(lags(&[50, 1, 1, 1, 1, 50], 0), "it is slow now and then");
     }
 
     #[test]
@@ -220,6 +234,7 @@ mod tests {
         let lag = |lags_ms: &[u32]| lag_of_most(lags_ms.iter().map(|ms| *ms * MS).collect());
         assert_eq!([lag(&[]), lag(&[90, 0]), lag(&[90, 4, 80, 5])], [Duration::ZERO; 3]);
         assert_eq!([lag(&[90, 70]), lag(&[90, 0, 80, 70])], [70 * MS; 2]);
+        assert_eq!(lag(&[90]), Duration::ZERO, "its only peer may be the slow one");
     }
 
     #[test]
