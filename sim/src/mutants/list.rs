@@ -62,6 +62,7 @@ const STORAGE: &[Bug] = &[
     ("barrier-skips-repaired-objects", "an ack does not wait for what anti-entropy has written"),
     ("compaction-drops-removals-early", "a removed key returns from a deeper level"),
     ("replay-skips-removals", "a removed key returns after a restart"),
+    ("read-ignores-a-loss-found-meanwhile", "a copy counts that became unverified during the read"),
     ("read-past-damage-counts", "the stale copy under a damaged block counts as verified"),
     ("scan-reads-one-page-of-a-memtable", "a scan takes a full page of a memtable for its last"),
 ];

@@ -44,7 +44,11 @@ impl Replica {
         let access = Access::Replica(asked);
         self.partitions.check_access(key.token(), access)?;
         let copy = self.read(key).await?;
-        let copy = match self.may(Duty::Serve, key.token(), copy.is_verified()) {
+        // While this read waited for the disk, the node may have learned that it has lost data.
+        let range = TokenRange { first: key.token(), last: key.token() };
+        let is_verified = copy.is_verified()
+            && (self.engine.is_verified(range) || mutant("read-ignores-a-loss-found-meanwhile"));
+        let copy = match self.may(Duty::Serve, key.token(), is_verified) {
             true => copy,
             false => LocalCopy::Unverified(copy.into_unchecked()),
         };
