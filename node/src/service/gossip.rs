@@ -23,6 +23,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::sync::Notify;
 
 use self::lookups::Lookups;
@@ -46,6 +47,9 @@ use crate::runtime::{mutant, rare, task};
 
 /// Size of the receive buffer. Members send shorter datagrams, so a longer one is cut and dropped.
 const DATAGRAM_BYTES_MAX: usize = 2048;
+
+/// The pause after a failed receive, so that a lasting error does not take a whole core.
+const RECEIVE_AGAIN_AFTER: Duration = Duration::from_millis(10);
 
 /// How often the connections to forgotten members are closed.
 const FORGET_EVERY: Duration = Duration::from_secs(30);
@@ -420,10 +424,20 @@ impl Inner {
     /// Calls [`Machine::receive`] with each datagram.
     async fn receive(&self) {
         let mut buffer = [0; DATAGRAM_BYTES_MAX];
+        // The time that errors have cost since the socket was last empty.
+        let mut behind = Duration::ZERO;
         loop {
-            match self.socket.recv_from(&mut buffer).await {
+            let received = match self.socket.recv_from(&mut buffer).now_or_never() {
+                Some(received) => received,
+                None => {
+                    behind = Duration::ZERO;
+                    self.socket.recv_from(&mut buffer).await
+                }
+            };
+            match received {
                 Ok((length, from)) => {
                     let effects = self.call(|machine, rng, effects| {
+                        machine.notice_backlog(time::now(), behind);
                         machine.receive(time::now(), from, &buffer[..length], rng, effects);
                     });
                     if let Some(reason) = effects.dropped {
@@ -436,7 +450,8 @@ impl Inner {
                 Err(error) => {
                     // Mostly the answer to an earlier datagram, to a port that is closed now.
                     tracing::debug!(%error, "cannot receive gossip");
-                    time::sleep(Duration::from_millis(10)).await;
+                    time::sleep(RECEIVE_AGAIN_AFTER).await;
+                    behind += RECEIVE_AGAIN_AFTER;
                 }
             }
         }

@@ -465,6 +465,7 @@ const LIVENESS: &[Bug] = &[
     ),
     ("reconnects-after-a-minute", "after a lost connection, a node waits a minute"),
     ("accept-error-ends-the-listener", "a node stops listening to peers after one failed accept"),
+    ("gossip-backlog-is-taken-for-news", "suspicions count that have waited behind receive errors"),
     ("receive-error-ends-gossip", "a node stops gossiping after one failed receive"),
     (
         "receive-error-blames-the-client",

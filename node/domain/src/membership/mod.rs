@@ -527,6 +527,15 @@ impl Machine {
         self.recovering_until = self.recovering_until.max(now + self.options.interval / 10);
     }
 
+    /// Notes that the next datagram may have `waited` in the socket, because receiving has failed.
+    /// After more than an interval, its suspicions are as outdated as those after a pause.
+    #[doc(hidden)]
+    pub fn notice_backlog(&mut self, now: Instant, waited: Duration) {
+        if waited > self.options.interval && !mutant("gossip-backlog-is-taken-for-news") {
+            self.recovering_until = self.recovering_until.max(now + self.options.interval);
+        }
+    }
+
     /// Detects a pause of this process: a round is more than an interval late. Nothing could be
     /// heard meanwhile, so the silence of other members in that time does not count.
     fn notice_pause(&mut self, now: Instant) {

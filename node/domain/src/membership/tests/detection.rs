@@ -131,6 +131,22 @@ fn paused_node_suspects_no_member_when_it_resumes() {
 }
 
 #[test]
+fn node_marks_no_member_down_while_its_datagrams_are_over_an_interval_old() {
+    for (waited_ms, marks_down) in [(1_000, true), (1_001, false)] {
+        let mut net = Net::settled(4, 1);
+        let waited = std::time::Duration::from_millis(waited_ms);
+        net.crash(3);
+        for _ in 0..20 {
+            net.call(0, |machine, now, _| machine.notice_backlog(now, waited));
+            net.run_ms(500);
+        }
+        assert_eq!(net.health(0, 3) == Health::Down, marks_down, "{waited:?}");
+        net.run_ms(4_000);
+        assert_eq!(net.health(0, 3), Health::Down, "it has caught up");
+    }
+}
+
+#[test]
 fn isolated_node_suspects_all_others_and_takes_none_for_down() {
     let mut net = Net::settled(5, 3);
     for other in [0, 1, 3, 4] {
