@@ -265,6 +265,7 @@ const TOMBSTONES: &[Bug] = &[
         "hinted-tombstone-is-collected",
         "a tombstone is collected though a hint for its partition is left",
     ),
+    ("missing-answer-voids-a-round", "one refused survey makes a collection begin again"),
     ("survey-hides-hints", "a fallback tells a collection that it keeps no hints"),
     ("hinted-key-is-confirmed", "a node confirms a tombstone while it has a hint for that key"),
     (

@@ -158,7 +158,8 @@ impl Driver {
     /// Asks the second question of a batch of rounds. False: none has waited long enough, or an
     /// owner is down.
     async fn finish_rounds(&mut self) -> bool {
-        let ring = self.answering.cluster.view().ring().number();
+        let view = self.answering.cluster.view();
+        let ring = view.ring().number();
         let mut rounds = Vec::new();
         while rounds.len() < self.batch_rounds
             && self.may_survey()
@@ -179,6 +180,12 @@ impl Driver {
         let answers = self.ask_all(ring, &mut rounds).await;
         let mut proven = Vec::new();
         for (mut round, answers) in rounds.into_iter().zip(answers) {
+            // The first answers stay valid, and a new round would wait for the whole time again.
+            if answers.len() < round.owners().len() && !mutant("missing-answer-voids-a-round") {
+                self.wait_for(obstacle(&view, &round, &answers));
+                self.rounds.push(round, ring, time::now() + TICK * 5);
+                continue;
+            }
             let proof = round.second(&answers, self.options.quiet);
             self.finder.put_back(&round.take_rejected());
             match proof {
@@ -188,7 +195,7 @@ impl Driver {
                 }
                 Proof::TooEarly => self.rounds.push(round, ring, time::now() + TICK * 5),
                 Proof::Void => {
-                    self.wait_for("a new try: a member was restarted or did not answer".to_owned());
+                    self.wait_for("a new try: a member was restarted".to_owned());
                     self.finder.put_back(round.candidates());
                 }
             }
@@ -385,7 +392,7 @@ fn note_hinted(candidates: &[Candidate], answers: &BTreeMap<NodeIndex, Survey>) 
     }
 }
 
-/// Names what stands in the way of a round that ended with its first `answers`.
+/// Names what stands in the way of a round that cannot go on with these `answers`.
 fn obstacle(view: &View, round: &Round, answers: &BTreeMap<NodeIndex, Survey>) -> String {
     let names = |nodes: Vec<&NodeIndex>| {
         let names: Vec<&str> = nodes.into_iter().map(|node| view.name(*node)).collect();
