@@ -96,21 +96,43 @@ impl Case<'_> {
 
     /// Applies rule 3: the oldest part of what expired was old enough.
     fn judge_age(&self, steps: &[&HintNote], found: &mut Ledger) {
+        let Some(last) = steps.iter().rposition(|step| step.what == HintChange::Expired) else {
+            return;
+        };
         let mut since: Option<u64> = None;
-        let shared = steps.first().is_some_and(|step| self.name(step.key).contains('{'));
-        for step in steps {
-            match step.what {
-                HintChange::Stored => since = since.or(Some(step.at_ns)),
-                HintChange::Delivered | HintChange::Reresolved if shared => {}
-                HintChange::Delivered | HintChange::Reresolved => since = None,
-                HintChange::Expired => {
-                    if let Some(since_ns) = since {
-                        self.judge_expiry(since_ns, step, found);
-                    }
-                    since = since.filter(|_| shared);
-                }
+        let shared = self.name(steps[last].key).contains('{');
+        for step in &steps[..=last] {
+            if let (HintChange::Expired, Some(since_ns)) = (step.what, since) {
+                self.judge_expiry(since_ns, step, found);
+            }
+            if step.what == HintChange::Stored {
+                since = since.or(Some(step.at_ns));
+            } else if !shared && !self.is_undone(step) {
+                since = None;
             }
         }
+    }
+
+    /// True if the holder's next process found the hint in its log, as it was before this `end`.
+    /// The hint then keeps its age. `hint-stays-dropped` checks whether it may come back.
+    fn is_undone(&self, end: &HintNote) -> bool {
+        let notes = &self.evidence.protocol.notes;
+        let later = &notes[notes.partition_point(|note| note.at_ns < end.at_ns)..];
+        let mut removed_in = BTreeMap::new();
+        for note in later.iter().filter(|note| note.node == end.holder) {
+            if let Noted::HintUnlogged { hint, batch } = note.what
+                && note.at_ns == end.at_ns
+            {
+                removed_in.insert(hint, batch);
+            } else if let Noted::HintRecovered { hint, batch } = note.what
+                && removed_in.get(&hint).is_some_and(|removal| batch < *removal)
+            {
+                return true;
+            } else if note.what == Noted::HintsOpened {
+                break;
+            }
+        }
+        false
     }
 
     fn judge_expiry(&self, since_ns: u64, step: &HintNote, found: &mut Ledger) {

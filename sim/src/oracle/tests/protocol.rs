@@ -2,8 +2,8 @@
 
 use super::notation::{MS, during, node, parse};
 use crate::history::{
-    Belief, Cleared, Did, Effect, Ending, Health, Held, HintChange, Kept, KeyIndex, Membership,
-    Process, Removed, Ring, RingTaken, Step, Written,
+    Belief, Cleared, Did, Effect, Ending, Health, Held, HintChange, HintNote, Kept, KeyIndex,
+    Membership, Process, Removed, Ring, RingTaken, Step, Written,
 };
 use crate::machine::NodeNo;
 use crate::observed::Observed;
@@ -396,6 +396,23 @@ fn a_check_has_the_class_of_its_violation() {
             ("one-ring-per-number", false)
         ]
     );
+}
+
+#[test]
+fn a_hint_keeps_its_age_only_if_a_restart_has_brought_it_back() {
+    use HintChange::{Delivered, Expired, Stored};
+    for (hint, batch, expected) in [(7, 1, PASSES), (7, 2, FAILS), (8, 1, FAILS)] {
+        let notes =
+            [Noted::HintUnlogged { hint: 7, batch: 2 }, Noted::HintRecovered { hint, batch }];
+        let mut observed = noting(cluster(), &notes);
+        let hints = observed.hints.get_or_insert_default();
+        hints.age_ns = 5_000 * MS;
+        for (ms, what) in [(0, Stored), (20_001, Delivered), (21_000, Stored), (22_000, Expired)] {
+            let (holder, owner) = (NodeNo(1), NodeNo(2));
+            hints.steps.push(HintNote { at_ns: ms * MS, holder, owner, key: KEY, what });
+        }
+        assert_eq!(verdict("hint-age", &observed), expected, "hint {hint} of batch {batch}");
+    }
 }
 
 #[test]
