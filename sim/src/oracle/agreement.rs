@@ -18,7 +18,8 @@
 //! request under the old ring can count that node, so its quorum need not overlap one under a newer
 //! ring. Both end after 15 s without a fault of the old or the new replicas.
 //!
-//! Exemption `replica-retired`: N changes, and no node holds that replica again.
+//! Exemption `replica-retired`: The node's ring no longer has that replica, since N has fallen.
+//! In evidence without ring files, any change of N counts.
 
 use std::collections::BTreeMap;
 
@@ -167,37 +168,38 @@ fn split_by_disaster(evidence: &Observed, before: &Held, held: &Held) -> Option<
         .filter(|_| is_split && evidence.in_disaster(held.from_ns, held.from_ns))
 }
 
-/// A node that gave its replica away, and removed the data while no other node held it. Where N
-/// changes, no node may ever hold it again: then it was one too many.
+/// True if the ring that the node of `held` has at `at_ns` lacks that replica.
+fn is_retired(evidence: &Observed, held: &Held, at_ns: u64) -> bool {
+    let ring = evidence.stored_ring(held.node, at_ns);
+    match ring.and_then(|ring| evidence.registers.acceptors.get(&ring.digest)) {
+        Some(factors) => factors.iter().flatten().all(|id| u64::from(*id) != held.replica),
+        None => evidence.rules.n_changes,
+    }
+}
+
+/// A node that gave its replica away, and removed the data before another node took the replica.
 fn cleared_early(evidence: &Observed, found: &mut Ledger) {
-    let (rings, rules) = (&evidence.rings, evidence.rules);
+    let rings = &evidence.rings;
     for Cleared { partition, node, at_ns } in &rings.cleared {
         let of_partition = |held: &&Held| held.partition == *partition;
         let held = rings.held.iter().filter(of_partition);
         let own = held.clone().rfind(|held| held.node == *node && held.from_ns <= *at_ns);
         let Some(own) = own.filter(|own| own.is_given) else { continue };
-        // Whichever node takes the replica between the hand-over and the removal has the data.
-        let follows = |next: &Held| (own.to_ns.unwrap_or(*at_ns)..=*at_ns).contains(&next.from_ns);
-        let is_outdated = |next: &Held| {
-            is_removed(rings, &Held { to_ns: Some(next.from_ns), ..*next })
-                || is_from_image(evidence, next)
-                || is_from_old_ring(evidence, next)
-        };
-        let mut others = held.filter(|next| {
-            next.replica == own.replica && next.node != *node && next.from_ns >= own.from_ns
+        let given_ns = own.to_ns.unwrap_or(*at_ns);
+        let next = held.clone().find(|next| {
+            next.replica == own.replica && next.node != *node && next.from_ns >= given_ns
         });
-        let next = others.find(|next| follows(next) || !is_outdated(next));
         let why = first_of([
             (is_removed(rings, own), "removed-node"),
             (is_from_image(evidence, own), "older-image"),
             (is_from_old_ring(evidence, own), "ring-unheard"),
-            (next.is_none() && rules.n_changes, "replica-retired"),
+            ([given_ns, *at_ns].iter().any(|ns| is_retired(evidence, own, *ns)), "replica-retired"),
         ]);
         // On another directory it removes other data, such as a copy that it had begun to receive.
         if why.is_none() && own.to_ns.is_some_and(|ns| evidence.has_forgotten(*node, ns, *at_ns)) {
             continue;
         }
-        let disaster = disaster::exemption(evidence, own.to_ns.unwrap_or(*at_ns), *at_ns);
+        let disaster = disaster::exemption(evidence, given_ns, *at_ns);
         if !found.count(HELD_ELSEWHERE, why.or(disaster)) {
             continue;
         }

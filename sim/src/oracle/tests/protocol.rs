@@ -425,19 +425,22 @@ fn an_overdue_read_repairs_nothing() {
 }
 
 #[test]
-fn a_removed_node_is_no_successor_of_a_retired_replica() {
-    for (removed_ms, expected) in [(500, "replica-retired"), (4_000, FAILS)] {
+fn a_replica_is_retired_only_if_the_ring_of_its_holder_lacks_it() {
+    for (replicas, adopted_ms, expected) in
+        [(vec![1], 900, "replica-retired"), (vec![1], 2_001, FAILS), (vec![0], 900, FAILS)]
+    {
         let mut observed = cluster();
         observed.rules.n_changes = true;
+        observed.registers.acceptors = [(1, vec![vec![0, 1]]), (2, vec![replicas])].into();
         let rings = &mut observed.rings;
-        rings.held = vec![Held { is_given: true, ..held(1, 600, 1_000) }, held(2, 3_000, 5_000)];
+        for (number, ms) in [(1, 0), (2, adopted_ms)] {
+            rings.taken.push(RingTaken { node: NodeNo(1), number, digest: number, at_ns: ms * MS });
+        }
+        rings.held = vec![Held { is_given: true, ..held(1, 600, 1_000) }];
         rings.cleared.push(Cleared { partition: 0, node: NodeNo(1), at_ns: 2_000 * MS });
-        rings.removed.push(Removed {
-            node: NodeNo(2),
-            from_ns: removed_ms * MS,
-            heard_ns: 5_000 * MS,
-        });
         assert_eq!(verdict("hand-over-before-delete", &observed), expected);
+        observed.rings.held.push(held(2, 3_000, 5_000));
+        assert_eq!(verdict("hand-over-before-delete", &observed), expected, "with a later holder");
     }
 }
 
