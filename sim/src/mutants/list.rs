@@ -338,6 +338,7 @@ const RINGS: &[Bug] = &[
         "seed-believes-any-namesake",
         "a seed without an id joins the cluster at a peer's old address",
     ),
+    ("proxies-outvote-a-configured-id", "a seed without the variable keeps the old cluster id"),
     ("empty-nodes-keep-to-themselves", "empty nodes that meet first never join their seed"),
     ("founder-without-an-address-is-awaited", "a restored node never follows new founders"),
     ("former-cluster-id-is-forgotten", "a configured id overwrites that of the directory"),

@@ -128,9 +128,14 @@ impl Machine {
         // Nodes that count the seeds differently must not trade their ids without a pause.
         let has_paused =
             self.belonging.adopted_at.is_none_or(|at| now >= at + self.options.interval);
+        // A member moves on to its configured id only when all storage nodes have that. Other
+        // nodes must not outvote them, even if they are seeds.
+        let is_decided = notice.configured() == Some(theirs)
+            && self.is_member_process(header)
+            && !mutant("proxies-outvote-a-configured-id");
         has_paused
             && self.is_kin(theirs, header, notice)
-            && (is_early && header.announced || self.is_outvoted(theirs, notice, now))
+            && (is_early && header.announced || is_decided || self.is_outvoted(theirs, notice, now))
             && !mutant("founder-without-an-address-is-awaited")
     }
 

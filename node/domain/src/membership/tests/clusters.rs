@@ -271,6 +271,19 @@ fn a_configured_id_waits_for_all_nodes_and_then_refuses_another() {
 }
 
 #[test]
+fn seeds_without_data_follow_the_configured_id_of_all_storage_nodes() {
+    for id in [Some(ClusterId(0)), Some(ClusterId(7))] {
+        let mut net = two_clusters(LIVE);
+        let owner = restart(&mut net, 0, id, &[]);
+        assert_eq!(net.nodes[owner].machine.cluster_id(), LIVE);
+        net.call(owner, |machine, _, out| machine.settle_configuration(&OWNERS[..1], out));
+        net.run_ms(30_000);
+        assert_eq!([owner, 1, 2].map(|slot| net.nodes[slot].machine.cluster_id()), [id; 3]);
+        assert_eq!(net.all_downs(), 0);
+    }
+}
+
+#[test]
 fn a_node_that_moves_returns_to_its_former_id_and_a_copy_does_not() {
     for (both_run_ms, expected) in [(0, LIVE), (15_000, Some(ClusterId(7)))] {
         let mut net = two_clusters(LIVE);
