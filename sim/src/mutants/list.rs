@@ -378,6 +378,10 @@ const RINGS: &[Bug] = &[
         "restart-forgets-the-recovery",
         "after a restart, an old folder removes data that is nowhere else",
     ),
+    (
+        "receiver-hides-its-attempt",
+        "an older copy takes a replica back while its receiver takes it",
+    ),
     ("hand-off-is-not-synced", "the data of an old folder is acked before it is synced"),
     ("hand-off-takes-itself-for-the-holder", "an old folder never finds a replica's new holder"),
     (

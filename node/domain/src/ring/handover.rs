@@ -26,7 +26,7 @@
 //!   question always finds a node that knows the answer.
 //! - A node whose folder is an older copy asks all nodes that may hold its replicas now. It serves
 //!   again only if none does. It asks the receiver last, since the replica may move there
-//!   meanwhile.
+//!   meanwhile. A receiver says "no" only between its attempts.
 //! - A receiver that lost its disk cannot know. Then the holder before it serves again, and its
 //!   copy counts as unverified until it was compared with the other replicas.
 //!
@@ -238,6 +238,10 @@ impl Holding {
             _ if self.replica != replica => Verdict::NotHolder,
             Role::Serving { .. } | Role::HandingOver(_) => Verdict::Held,
             Role::Recovering if !is_first => Verdict::Busy,
+            // It may have been given the replica already, and be about to take it.
+            Role::Receiving { attempt: Some(_) } if !mutant("receiver-hides-its-attempt") => {
+                Verdict::Busy
+            }
             Role::Free | Role::Released | Role::Receiving { .. } | Role::Recovering => {
                 Verdict::NotHolder
             }

@@ -376,6 +376,9 @@ impl Model {
         if node.ring != ring {
             return;
         }
+        if verdict != Verdict::Given && node.holding.outcome(token) == Outcome::Open {
+            node.holding.attempt(None);
+        }
         match verdict {
             Verdict::Given => {
                 let mut after = node.holding;
@@ -615,9 +618,12 @@ impl Model {
         let newest = self.rings.len() - 1;
         for _ in 0..60 {
             (0..NODES).for_each(|node| self.learn(node, newest));
-            (0..NODES).for_each(|node| self.step(node));
-            while let Some(message) = self.wire.pop() {
-                self.handle(message)?;
+            // A receiver pauses between its attempts, and other nodes get their turns then.
+            for node in 0..NODES {
+                self.step(node);
+                while let Some(message) = self.wire.pop() {
+                    self.handle(message)?;
+                }
             }
             if self.is_closed() {
                 break;

@@ -24,3 +24,14 @@ fn encoding_keeps_all_but_the_attempt() {
         assert_eq!(from.remaining(), 0);
     }
 }
+
+#[test]
+fn an_older_copy_must_wait_for_the_end_of_an_attempt() {
+    let (mut receiver, replica) = (Holding::FREE, ReplicaId(0));
+    receiver.learn(Some(replica));
+    assert_eq!(receiver.tell(replica, false), Verdict::NotHolder);
+    receiver.attempt(Some(7));
+    assert_eq!(receiver.tell(replica, false), Verdict::Busy);
+    assert!(receiver.take(7, NodeIndex(0)));
+    assert_eq!(receiver.tell(replica, false), Verdict::Held);
+}
