@@ -471,6 +471,7 @@ const LIVENESS: &[Bug] = &[
     ),
     ("reconnects-after-a-minute", "after a lost connection, a node waits a minute"),
     ("accept-error-ends-the-listener", "a node stops listening to peers after one failed accept"),
+    ("report-prompts-no-probe", "a late copy of the last heartbeat delays the second reporter"),
     ("gossip-backlog-is-taken-for-news", "suspicions count that have waited behind receive errors"),
     ("receive-error-ends-gossip", "a node stops gossiping after one failed receive"),
     (

@@ -111,6 +111,9 @@ impl Machine {
                 } else if mutant("each-suspicion-slows-detection") {
                     limit *= 1 + self.counters.suspicions.min(2) as u32;
                 }
+                if entry.awaits_second_reporter() {
+                    limit = limit.min(self.options.interval);
+                }
                 Some((entry.arrivals.last + limit).max(self.recovering_until))
             }
             Probe::Direct { until } | Probe::Indirect { until } => Some(until),

@@ -48,6 +48,21 @@ pub(super) struct Report {
     received: Instant,
 }
 
+impl Entry {
+    /// True if another member suspects this one, and this node has not begun to probe it.
+    ///
+    /// The reporter has waited out a whole silence since the last heartbeat. That heartbeat may
+    /// have been relayed here much later, above all if most gossip goes to silent members. So this
+    /// node does not wait for its own limit.
+    pub(super) fn awaits_second_reporter(&self) -> bool {
+        self.probe == Probe::Idle
+            && self.health == Health::Up
+            && !self.is_far
+            && !self.reports.is_empty()
+            && !mutant("report-prompts-no-probe")
+    }
+}
+
 impl Machine {
     /// Sets the health of a member, and reports a change.
     pub(super) fn set_health(
@@ -135,6 +150,10 @@ impl Machine {
                 self.suspects.insert(target);
             }
             self.update_health(target, now, out);
+            if self.members.get(target).is_some_and(Entry::awaits_second_reporter) {
+                self.schedule_check(target, now);
+                self.check_due = self.check_due.min(now);
+            }
         }
     }
 

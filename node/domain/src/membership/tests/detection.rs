@@ -147,6 +147,18 @@ fn node_marks_no_member_down_while_its_datagrams_are_over_an_interval_old() {
 }
 
 #[test]
+fn two_survivors_of_six_mark_the_others_down_within_8_intervals() {
+    for seed in 0..200 {
+        let mut net = Net::settled(6, seed);
+        for slot in 2..6 {
+            net.crash(slot);
+        }
+        net.run_ms(8_000);
+        assert_eq!([0, 1].map(|slot| net.count(slot, Health::Down)), [4; 2], "seed {seed}");
+    }
+}
+
+#[test]
 fn isolated_node_suspects_all_others_and_takes_none_for_down() {
     let mut net = Net::settled(5, 3);
     for other in [0, 1, 3, 4] {
