@@ -209,7 +209,20 @@ fn sloppiness(evidence: &Observed, op: &Operation, need: u8) -> Option<&'static 
     // Storage nodes that stay know of a removal before it takes effect. Proxies may not.
     let stays = || evidence.rings.seen.iter().all(|ring| ring.owners.contains(&op.node));
     let is_unaware = !evidence.removed_unawares(op.start_ns, end_ns).is_empty();
-    (need == 1 && is_unaware && !stays()).then_some("sloppy-at-removed-node")
+    (is_unaware && !stays() && (need == 1 || has_one_replica(evidence, op)))
+        .then_some("sloppy-at-removed-node")
+}
+
+/// True if `op` is local, and the ring of its node has N=1 there. So its R is 1, although the
+/// history has the R of the plan's highest N.
+fn has_one_replica(evidence: &Observed, op: &Operation) -> bool {
+    let number = evidence.ring_of(op.node, op.start_ns);
+    let Some(ring) = evidence.rings.seen.iter().find(|ring| ring.number == number) else {
+        return false;
+    };
+    let replicas = ring.holders[op.key.0 as usize].iter();
+    let local = replicas.filter(|nodes| nodes.iter().any(|at| evidence.are_near(op.node, *at)));
+    local.count() == 1 && op.asked.each.is_none() && !evidence.is_global(op)
 }
 
 /// True if `home` could exchange nothing with any node of `far` in this time, and one of these was

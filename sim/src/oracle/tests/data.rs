@@ -253,6 +253,22 @@ fn a_removed_node_may_answer_only_sloppy_reads_of_one_replica() {
 }
 
 #[test]
+fn the_ring_of_a_removed_node_says_whether_its_quorum_is_one_replica() {
+    for (replicas, expected) in [(1, "sloppy-at-removed-node"), (2, "violation")] {
+        let mut run =
+            observed("a: put 1 w3 @100-110 => acked \n b: get n3 r2 sloppy @600-610 => none");
+        run.rules.n_changes = true;
+        for (number, owners) in [(1, [3, 1]), (2, [2, 1])] {
+            let owners = owners.map(NodeNo).to_vec();
+            let holders = vec![owners[..replicas].iter().map(|owner| vec![*owner]).collect(); 2];
+            run.rings.seen.push(Ring { number, is_closed: true, owners, holders });
+        }
+        run.rings.removed = vec![Removed { node: NodeNo(3), from_ns: 90 * MS, heard_ns: 700 * MS }];
+        assert_eq!(verdict(&run, "stale-read"), expected, "N={replicas}");
+    }
+}
+
+#[test]
 fn damage_undoes_only_the_ack_of_its_node_and_only_from_then_on() {
     for (second, lost, stale) in [
         ((300, Effect::Damaged, 2), "data-lost", "data-lost"),
