@@ -424,7 +424,9 @@ async fn insist(
             Ok(ring) => return ring,
             Err(why) => {
                 refused_up += u32::from(why.has(Code::NodeUp));
-                if needs_another_node(&change, &why) {
+                let closed = lock(state).seen.values().rfind(|ring| ring.is_closed).cloned();
+                let voters = closed.map_or_else(|| cluster.plan.owners(), |ring| ring.owners);
+                if needs_another_node(&change, &why) || needs_a_voter(&change, &why, &voters) {
                     possible_ns = starling_world::now();
                 }
                 lock(state).heard = format!("{address} said: {why}");
@@ -453,6 +455,11 @@ async fn insist(
 /// True if `refusal` rightly asks for another node: an open ring may need one for each lost one.
 fn needs_another_node(change: &RingChange, refusal: &Refusal) -> bool {
     change.join.len() < change.lost.len() && refusal.remedy == Some(Remedy::Join)
+}
+
+/// True if `refusal` rightly asks for one of the `voters`, the nodes of the last closed ring.
+fn needs_a_voter(change: &RingChange, refusal: &Refusal, voters: &[NodeNo]) -> bool {
+    refusal.has(Code::NoVoterLeft) && voters.iter().all(|node| change.lost.contains(node))
 }
 
 /// True if the `lost` nodes are down, no other one has lost its directory, and no fault was on
@@ -686,6 +693,15 @@ impl Cluster {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_surviving_voter_must_be_enough() {
+        let refusal = &Refusal::read(br#"{"detail":"","codes":["no-voter-left"]}"#);
+        let change = &RingChange { lost: vec![NodeNo(1), NodeNo(2)], ..RingChange::default() };
+        assert!(needs_a_voter(change, refusal, &[NodeNo(1)]));
+        assert!(!needs_a_voter(change, refusal, &[NodeNo(1), NodeNo(3)]));
+        assert!(!needs_a_voter(change, &Refusal::because("it is busy"), &[NodeNo(1)]));
+    }
 
     #[test]
     fn one_new_node_for_each_lost_one_must_be_enough() {

@@ -122,7 +122,10 @@ pub enum Reason {
     )]
     OnlyCopies(String),
     /// No node is left that may decide.
-    #[error("all nodes that vote would be given up: one of them must be there")]
+    #[error(
+        "all nodes that vote would be given up: one of them must be there. Start a node with its \
+         name, on an empty data folder if need be"
+    )]
     NoVoter,
     /// The vnodes are out of range.
     #[error("{0} vnodes for {1}: use 1 to {VNODES_MAX}")]

@@ -10,6 +10,7 @@ use serde::Deserialize;
 pub(super) enum Code {
     DataMoving,
     NodeUp,
+    NoVoterLeft,
     NotAStorageNode,
     TooFewNodes,
     #[serde(other)]
