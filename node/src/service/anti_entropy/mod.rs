@@ -369,23 +369,23 @@ impl AntiEntropy {
     }
 
     /// Offers `entries` of an older copy to the home replicas of `partition`, before this node
-    /// removes them. They go to the quarantine if that still fails at `deadline`.
+    /// removes them. False if that still fails at `deadline`.
     pub(super) async fn hand_off(
         &self,
         partition: u32,
-        entries: Entries,
+        entries: &Entries,
         deadline: Instant,
-    ) -> std::io::Result<()> {
+    ) -> bool {
         while let Err(error) =
-            session::reconciliation::hand_off(&self.shared, partition, &entries).await
+            session::reconciliation::hand_off(&self.shared, partition, entries).await
         {
             tracing::debug!(partition, %error, "cannot hand data of an older copy off");
             if time::now() >= deadline {
-                return self.shared.replica.engine().quarantine(entries).await;
+                return false;
             }
             time::sleep(HAND_OFF_RETRY).await;
         }
-        Ok(())
+        true
     }
 
     /// How fast objects may be moved.

@@ -22,7 +22,7 @@ use crate::service::replica::partitions::up_to;
 /// Bytes that are removed at a time.
 const REMOVE_BYTES: usize = 256 << 10;
 
-/// How long an older copy waits for the home replicas of its data. They may wait for this node.
+/// How long an older copy waits for the home replicas of a batch, before it goes on with the next.
 const HAND_OFF_WITHIN: Duration = Duration::from_secs(5);
 
 /// Time between two looks at the space of keys that tombstone collection has removed.
@@ -92,7 +92,8 @@ impl Mover {
         }
     }
 
-    /// Removes all data of `partitions`, and notes that. Adds the bytes to `removed_bytes`.
+    /// Removes all data of `partitions`, and notes that. Adds the bytes to `removed_bytes`. Those
+    /// that cannot be handed off yet stay as they are.
     async fn remove_data(
         &self,
         partitions: &[u32],
@@ -106,13 +107,16 @@ impl Mover {
             return Ok(());
         }
         let (deadline, damages) = (time::now() + HAND_OFF_WITHIN, engine.damages());
+        let mut removed = Vec::new();
         for partition in partitions {
             event::PartitionRemoval { partition: *partition }.note();
             let range = range_of(view.ring(), *partition);
             let may_discard = replica.state_of(*partition).may(Duty::Discard);
             engine.unverify(range, false).await?;
             if !may_discard {
-                self.hand_off(*partition, deadline).await?;
+                if !self.hand_off(*partition, deadline).await? {
+                    continue;
+                }
                 event::PartitionHandedOff { partition: *partition }.note();
             }
             loop {
@@ -127,6 +131,10 @@ impl Mover {
                 self.governor.spent(turn, bytes, false);
             }
             event::PartitionRemoved { partition: *partition }.note();
+            removed.push(*partition);
+        }
+        if removed.is_empty() {
+            return Ok(());
         }
         let trust = engine.promise(event::Promise::REMOVED);
         engine.synced().await?;
@@ -135,7 +143,7 @@ impl Mover {
         if engine.damages() != damages && !mutant("removal-ignores-damage") {
             return Ok(());
         }
-        let cleared = self.keeper.change(partitions, |partition, holding| {
+        let cleared = self.keeper.change(&removed, |partition, holding| {
             // The ring at this moment: a newer one may want the partition back here.
             let view = self.keeper.view();
             holding.cleared(wanted(view.ring(), view.me(), partition));
@@ -146,17 +154,27 @@ impl Mover {
         cleared.await.map_err(cannot_write)
     }
 
-    /// Offers all data of `partition` to its home replicas, or else quarantines it.
-    async fn hand_off(&self, partition: u32, deadline: Instant) -> Result<(), Refusal> {
+    /// Offers all data of `partition` to its home replicas. False if it has to stay for another try.
+    ///
+    /// If this node is to receive the partition, the others may wait for it to clear the place. So
+    /// what they have not taken by `deadline` goes to the quarantine then.
+    async fn hand_off(&self, partition: u32, deadline: Instant) -> Result<bool, Refusal> {
         let engine = self.keeper.replica.engine();
         let range = range_of(self.keeper.view().ring(), partition);
         let mut from = Bound::Included(Key::lowest(range.first));
         loop {
             let page =
                 engine.scan(from, up_to(range.last), knob::PAGE_BYTES.or(REMOVE_BYTES)).await?;
-            let Some((last, _)) = page.last() else { return Ok(()) };
+            let Some((last, _)) = page.last() else { return Ok(true) };
             from = Bound::Excluded(last.clone());
-            let kept = self.keeper.anti_entropy.hand_off(partition, page, deadline).await;
+            if self.keeper.anti_entropy.hand_off(partition, &page, deadline).await {
+                continue;
+            }
+            let view = self.keeper.view();
+            if wanted(view.ring(), view.me(), partition).is_none() && !mutant("hand-off-gives-up") {
+                return Ok(false);
+            }
+            let kept = engine.quarantine(page).await;
             kept.map_err(|error| Refusal::Storage { reason: format!("quarantine: {error}") })?;
         }
     }
