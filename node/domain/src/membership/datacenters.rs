@@ -22,6 +22,7 @@ use super::Machine;
 use super::members::{Entry, Slot};
 use super::probing::Probe;
 use super::types::{Effects, Health};
+use super::wire::Suspicion;
 use starling_runtime::mutant;
 use starling_runtime::time::Instant;
 
@@ -82,6 +83,28 @@ impl Machine {
             }
         }
         if theirs.is_empty() && needs_any { all } else { theirs }
+    }
+
+    /// The remote suspects, if this round asks one of their [witnesses](Self::witnesses).
+    pub(super) fn awaiting_witness(&self) -> BTreeSet<u64> {
+        if !self.is_far_round() {
+            return BTreeSet::new();
+        }
+        let awaits = |entry: &Entry| entry.is_far && entry.health == Health::Suspect;
+        let suspects = self.suspects.iter().copied();
+        suspects.filter(|hash| self.members.get(*hash).is_some_and(awaits)).collect()
+    }
+
+    /// The members of the own datacenter that only remote ones report in `suspicions`.
+    pub(super) fn lacking_witness(&self, suspicions: &[Suspicion]) -> BTreeSet<u64> {
+        let is_far = |hash: u64| self.members.get(hash).is_some_and(|entry| entry.is_far);
+        let mut lacking = BTreeSet::new();
+        for Suspicion { target, reporters, .. } in suspicions {
+            if !is_far(*target) && reporters.iter().all(|(reporter, _)| is_far(*reporter)) {
+                lacking.insert(*target);
+            }
+        }
+        lacking
     }
 
     /// True if all members in the datacenter of `entry` have been silent for unusually long.

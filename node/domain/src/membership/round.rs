@@ -87,6 +87,8 @@ struct Reply {
     wanted: Vec<u64>,
     /// Members whose records to send.
     records: Vec<u64>,
+    /// Suspects for which the receiver needs a report from this datacenter.
+    urgent: BTreeSet<u64>,
 }
 
 impl Machine {
@@ -199,7 +201,8 @@ impl Machine {
     /// A summary with suspicions and as many members as fit, from a random one on.
     pub(super) fn summary(&self, now: Instant, rng: &mut impl Rng) -> Summary {
         let first = rng.random();
-        self.summary_between(first, first, self.lowest_incarnation(), self.suspicions(now, rng)).0
+        let suspicions = self.suspicions(&self.awaiting_witness(), now, rng);
+        self.summary_between(first, first, self.lowest_incarnation(), suspicions).0
     }
 
     /// Summaries that list all members, or as many as one answer may bring.
@@ -342,7 +345,8 @@ impl Machine {
         let (receivers_name, receivers_version) = self.news_of_sender(&sender.header);
         let mut versions: Versions = receivers_version.into_iter().collect();
         versions.extend(newer.into_iter().map(|(_, hash, version)| (hash, version)));
-        let reply = Reply { is_answer: true, receivers_name, versions, wanted, records };
+        let urgent = self.lacking_witness(&suspicions);
+        let reply = Reply { is_answer: true, receivers_name, versions, wanted, records, urgent };
         self.send_reply(sender.address, reply, now, rng, out);
         self.receive_suspicions(suspicions, now, out);
     }
@@ -602,8 +606,8 @@ impl Machine {
         rng: &mut impl Rng,
         out: &mut Effects,
     ) {
-        let Reply { is_answer, receivers_name, mut versions, mut wanted, records } = reply;
-        let suspicions = if is_answer { self.suspicions(now, rng) } else { Vec::new() };
+        let Reply { is_answer, receivers_name, mut versions, mut wanted, records, urgent } = reply;
+        let suspicions = if is_answer { self.suspicions(&urgent, now, rng) } else { Vec::new() };
         let name_bytes = receivers_name.as_ref().map_or(0, record_bytes);
         let room_max = MESSAGE_BYTES_MAX - FRAME_BYTES - name_bytes;
 

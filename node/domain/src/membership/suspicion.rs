@@ -14,6 +14,7 @@
 //! stays down until its version rises, also when the reports have ended.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use rand::Rng;
 
@@ -243,12 +244,20 @@ impl Machine {
         }
     }
 
-    /// Suspicions to send: the own ones and those of others. If not all fit, from a random member
-    /// on.
-    pub(super) fn suspicions(&self, now: Instant, rng: &mut impl Rng) -> Vec<Suspicion> {
+    /// Suspicions to send: the own ones and those of others. Not all may fit, so those about
+    /// `urgent` members come first, and then the others from a random member on.
+    pub(super) fn suspicions(
+        &self,
+        urgent: &BTreeSet<u64>,
+        now: Instant,
+        rng: &mut impl Rng,
+    ) -> Vec<Suspicion> {
         let mut suspicions = Vec::new();
         let first: u64 = if self.suspects.is_empty() { 0 } else { rng.random() };
-        let targets = self.suspects.range(first..).chain(self.suspects.range(..first));
+        let all = self.suspects.range(first..).chain(self.suspects.range(..first));
+        let is_urgent =
+            |target: &&u64| urgent.contains(target) && !mutant("reports-are-picked-by-chance");
+        let targets = all.clone().filter(is_urgent).chain(all.filter(|target| !is_urgent(target)));
         let mut bytes = 0;
         let known = targets.filter_map(|&target| self.suspicion(target, now));
         for suspicion in known.chain(self.forgotten_suspicions()) {

@@ -82,6 +82,19 @@ fn dead_member_is_down_everywhere_if_another_one_lives_in_its_datacenter() {
 }
 
 #[test]
+fn more_dead_members_than_a_datagram_can_report_are_down_within_45_intervals() {
+    for seed in 0..10 {
+        let mut net = two_datacenters(14, 22, seed);
+        let survivors = [0, 1, 14, 15];
+        for slot in (0..36).filter(|slot| !survivors.contains(slot)) {
+            net.crash(slot);
+        }
+        net.run_ms(45_000);
+        assert_eq!(survivors.map(|slot| net.count(slot, Health::Down)), [32; 4], "seed {seed}");
+    }
+}
+
+#[test]
 fn member_that_died_in_an_unreachable_datacenter_is_down_after_its_return() {
     let mut net = two_datacenters(3, 3, 5);
     set_cut(&mut net, 3, true);
