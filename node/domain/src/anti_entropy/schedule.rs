@@ -547,12 +547,14 @@ impl Schedule {
         comparisons.map(|((_, with), comparison)| (NodeIndex(*with), comparison))
     }
 
-    /// True while an exchange runs, or a partition that is incomplete or was requested still has to
-    /// be compared with a live node.
+    /// True while a partition that is incomplete or was requested is being compared, or still has
+    /// to be with a live node. Periodic comparisons do not count, since they may never pause.
     pub fn is_busy(&self, is_live: impl Fn(NodeIndex) -> bool) -> bool {
         self.comparisons.iter().any(|((_, with), comparison)| {
-            comparison.running
-                || (comparison.reason != Reason::Periodic && is_live(NodeIndex(*with)))
+            if comparison.reason == Reason::Periodic {
+                return comparison.running && mutant("repair-waits-for-periodic-work");
+            }
+            comparison.running || is_live(NodeIndex(*with))
         })
     }
 

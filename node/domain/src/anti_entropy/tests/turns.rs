@@ -203,6 +203,16 @@ fn requested_comparison_runs_at_once() {
 }
 
 #[test]
+fn only_a_requested_comparison_that_runs_keeps_a_repair_open() {
+    let mut schedule = schedule(NODES[0]);
+    let now = start() + PERIOD;
+    let batch = schedule.next(now, all).unwrap();
+    assert!(!schedule.is_busy(all));
+    schedule.request(now, Some(batch.partitions[0]));
+    assert!(schedule.is_busy(|_| false), "it runs, although its node seems to be down");
+}
+
+#[test]
 fn partition_with_skipped_writes_is_compared_again_soon() {
     let mut schedule = schedule(NODES[0]);
     let now = start() + PERIOD;
