@@ -156,6 +156,7 @@ const LISTINGS: &[Bug] = &[
     ("listing-ends-at-deleted-keys", "a page on which all keys are deleted ends the listing"),
     ("unverified-copy-is-listed", "a copy that may lack acked writes counts in listings"),
     ("cut-page-skips-keys", "the next page begins behind keys that did not fit"),
+    ("estimate-needs-a-census", "an estimate leaves out the registers of a crowded partition"),
     ("expired-keys-are-counted", "the count of a bucket includes expired keys"),
     ("censuses-take-four-round-trips", "a count of buckets asks for few partitions at once"),
     ("census-misses-a-slice", "a replica skips a part of a partition that has keys of the bucket"),

@@ -64,6 +64,10 @@ pub(crate) struct Totals {
 /// What each replica says of a partition; `None`: only a scan can tell.
 type Censuses = [(NodeIndex, Option<Vec<Usage>>)];
 
+/// The keys and bytes that stand in for each linearizable bucket of a partition, if no majority
+/// confirms a count.
+type Estimates = BTreeMap<String, (u64, u64)>;
+
 /// One count.
 struct Count<'a> {
     coordinator: &'a Arc<Coordinator>,
@@ -113,20 +117,17 @@ impl Coordinator {
 
 impl Count<'_> {
     async fn partition(&self, range: (Token, Token)) -> Result<(), ScanError> {
-        let (censuses, uncounted) = join(self.objects(range), self.registers(range)).await;
-        let censuses = censuses?;
+        let (estimates, uncounted) = join(self.objects(range), self.registers(range)).await;
+        let estimates = estimates?;
         for bucket in uncounted {
-            let usages = censuses.iter().flat_map(|(_, census)| census.iter().flatten());
-            let usages = usages.filter(|usage| *usage.bucket == *bucket && self.sees_all(bucket));
-            let (keys, bytes) =
-                usages.map(|usage| (usage.keys, usage.bytes)).max().unwrap_or((0, 0));
+            let (keys, bytes) = estimates.get(bucket).copied().unwrap_or_default();
             self.add(bucket, Totals { keys, bytes, is_estimate: true });
         }
         Ok(())
     }
 
-    /// Counts the buckets of a partition that are not linearizable. Returns what its replicas said.
-    async fn objects(&self, (first, last): (Token, Token)) -> Result<Box<Censuses>, ScanError> {
+    /// Counts the buckets of a partition that are not linearizable, and estimates the others.
+    async fn objects(&self, (first, last): (Token, Token)) -> Result<Estimates, ScanError> {
         let Self { coordinator, head, level, scope, .. } = *self;
         let request = |replica| GetCensus { replica, token: last };
         let ask = || {
@@ -138,9 +139,14 @@ impl Count<'_> {
         drop(place);
         let Some(buckets) = by_bucket(&censuses) else {
             let _place = self.listings.acquire().await;
-            return self.scan(first, last).await.map(|()| censuses.into());
+            return self.scan(first, last).await;
         };
+        let mut estimates = Estimates::new();
         for (bucket, usages) in buckets {
+            if self.is_linearizable(bucket) && self.sees_all(bucket) {
+                let most = usages.iter().map(|usage| (usage.keys, usage.bytes)).max();
+                estimates.insert(bucket.to_owned(), most.unwrap_or_default());
+            }
             if !scope.wants(bucket) || self.is_linearizable(bucket) {
                 continue;
             }
@@ -156,7 +162,7 @@ impl Count<'_> {
                 self.add(bucket, totals);
             }
         }
-        Ok(censuses.into())
+        Ok(estimates)
     }
 
     /// Counts the linearizable buckets of a partition. Returns those for which that has failed.
@@ -231,8 +237,9 @@ impl Count<'_> {
         Ok(totals)
     }
 
-    /// Counts all buckets of a partition that are not linearizable by listing them.
-    async fn scan(&self, first: Token, last: Token) -> Result<(), ScanError> {
+    /// Like [`objects`](Self::objects), by listing all buckets of a partition.
+    async fn scan(&self, first: Token, last: Token) -> Result<Estimates, ScanError> {
+        let mut estimates = Estimates::new();
         let mut next = Some(Cursor::before(first));
         while let Some(from) = next {
             let (bytes, level) =
@@ -241,11 +248,14 @@ impl Count<'_> {
             for (key, bytes) in self.visible(&page.entries, self.head)? {
                 if !self.is_linearizable(key.bucket()) {
                     self.add(key.bucket(), Totals { keys: 1, bytes, is_estimate: false });
+                } else if !mutant("estimate-needs-a-census") {
+                    let estimate = estimates.entry(key.bucket().to_owned()).or_default();
+                    *estimate = (estimate.0 + 1, estimate.1 + bytes);
                 }
             }
             next = page.next;
         }
-        Ok(())
+        Ok(estimates)
     }
 
     /// The keys of a page that count, with their bytes. Fails after the deadline of `head`.
