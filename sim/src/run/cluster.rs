@@ -189,6 +189,13 @@ impl Cluster {
         Ok(is_used.into_iter().map(|is| if is { copies.next().flatten() } else { None }).collect())
     }
 
+    /// True if all that `node` holds becomes durable `within` this time. It answers no other
+    /// question meanwhile.
+    pub(super) async fn syncs(&self, node: NodeNo, within: Duration) -> Result<bool, String> {
+        let (answer, answered) = oneshot::channel();
+        self.ask(node, Question::Synced(within, answer), answered).await
+    }
+
     /// True if some of what `node` holds is unverified.
     pub(super) async fn has_unverified(&self, node: NodeNo) -> Result<bool, String> {
         let (answer, answered) = oneshot::channel();

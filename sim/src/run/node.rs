@@ -20,7 +20,7 @@ use starling::domain::quorum;
 use starling::node::Node;
 use starling::service::replica::Intent;
 use starling::storage::Engine;
-use starling_world::signal;
+use starling_world::{signal, time};
 use tokio::sync::mpsc;
 
 use crate::history::{self, Health, Listed, View};
@@ -331,6 +331,10 @@ async fn answer(node: &Node, question: Question) {
         }
         Question::Trees(answer) => {
             answer.send(trees(node).await).ok();
+        }
+        Question::Synced(within, answer) => {
+            let synced = time::timeout(within, node.storage().synced()).await;
+            answer.send(matches!(synced, Ok(Ok(())))).ok();
         }
         Question::Copies(keys, answer) => {
             answer.send(copies(&node.storage(), &keys).await).ok();

@@ -4,6 +4,7 @@ use std::future::Future;
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use starling::domain::causality::NodeId;
 use tokio::sync::{mpsc, oneshot};
@@ -64,6 +65,8 @@ pub(super) enum Question {
     Homes(Vec<String>, oneshot::Sender<Vec<Vec<NodeNo>>>),
     /// What the node holds for each of these keys, encoded.
     Copies(Vec<String>, oneshot::Sender<Vec<Option<Vec<u8>>>>),
+    /// Does all that it holds become durable within this time?
+    Synced(Duration, oneshot::Sender<bool>),
     /// Stores a write of this key on this node alone, as if its copies were lost on the way. With
     /// an owner, it is a hint for that one. The answer comes once it is stored or refused.
     Plant(String, Option<NodeNo>, oneshot::Sender<()>),

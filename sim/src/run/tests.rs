@@ -104,6 +104,7 @@ async fn answer_questions(
             | Question::InFlight(_)
             | Question::Trees(_)
             | Question::Plant(..)
+            | Question::Synced(..)
             | Question::LiftHintLimit
             | Question::Id(_) => {}
             Question::UnverifiedRanges(answer) => {

@@ -205,11 +205,15 @@ impl Faults {
         nodes.map(|node| node.datacenter).collect::<BTreeSet<_>>().len() > 1
     }
 
-    /// Fails unless all replicas of `key` are equal.
+    /// Fails unless all replicas of `key` are equal, and durable.
     async fn is_spread(&self, key: &str) -> Result<(), String> {
         let (keys, mut copies) = (vec![key.to_owned()], BTreeSet::new());
         for node in self.cluster.homes(&keys).await?.concat() {
             copies.extend(self.cluster.copies(node, keys.clone()).await?);
+            // A copy that anti-entropy has just brought may be only in memory.
+            if !self.cluster.syncs(node, RETRY_AFTER).await? {
+                return Err(format!("{node} does not sync its copy of {key}"));
+            }
         }
         if copies.len() == 1 { Ok(()) } else { Err(format!("the replicas of {key} differ")) }
     }
