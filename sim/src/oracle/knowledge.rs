@@ -18,8 +18,9 @@
 //! - The token of an acked write covers that write and what its request's token covered.
 //! - A write that replaces all that is there ([`Asked::reads`](crate::history::Asked::reads)) takes
 //!   the token of a read that its node does first. The token surely covers
-//!   each write that was acked before and that the read cannot miss ([`super::meeting`]). It may
-//!   cover whatever began before the request ended; a request without an answer never ended.
+//!   each write that was acked before and that the read cannot miss ([`super::meeting`]), but no
+//!   delete that a node has collected. It may cover whatever began before the request ended; a
+//!   request without an answer never ended.
 //! - A write that is refused for too many siblings gets a token of all that its coordinator knows.
 //!   The answer shows none of it. So the token surely covers nothing, and may cover all that had
 //!   begun.
@@ -445,7 +446,11 @@ impl<'a> KeyView<'a> {
         let due = Replies::before_write(evidence, op, need).due(self);
         for (at, earlier) in self.attempts.iter().enumerate() {
             if due.known.contains(at) {
-                known.must.insert(at);
+                // The replicas that reply may have collected a tombstone that another still holds.
+                let is_hidden = |hidden: &(u64, usize)| hidden.1 == at && hidden.0 <= end_ns;
+                if earlier.item != Item::Deleted || !self.hidden.iter().any(is_hidden) {
+                    known.must.insert(at);
+                }
                 known.must.add(&earlier.seen.must);
             }
         }

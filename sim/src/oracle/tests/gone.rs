@@ -103,6 +103,20 @@ fn tombstone_may_be_left_only_where_nobody_compares() {
 }
 
 #[test]
+fn a_write_that_replaces_all_may_miss_only_a_tombstone_that_was_collected_before() {
+    for (collected_ms, shown, is_right) in
+        [(50, "2,del", true), (150, "2,del", false), (50, "1,2", false), (50, "2", true)]
+    {
+        let mut evidence = parse(&format!(
+            "a: put 1 @0-5 => acked \n b: del from a @10-15 => acked \n \
+             c: put 2 * @100-105 => acked \n z: final @200-210 => {shown}"
+        ));
+        evidence.collected = vec![(KeyIndex(0), collected_ms * 1_000_000)];
+        assert_eq!(points(&evidence).is_empty(), is_right, "{shown}, collected at {collected_ms}");
+    }
+}
+
+#[test]
 fn value_with_an_expiry_may_be_left_only_if_the_final_read_hides_it() {
     let differs = |shown: &str, no_exchanges, collected: &[(KeyIndex, u64)]| {
         let mut evidence =
