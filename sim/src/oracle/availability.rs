@@ -30,6 +30,9 @@ const LATENCY: Check = Check::liveness(7, "latency");
 
 const MS: u64 = 1_000_000;
 
+/// The longest time for which a slow call makes a node avoid its peer.
+const SLOW_FOR_MS: u64 = 60_000;
+
 /// The most reads for one page of a listing, which passes over deleted keys.
 const LISTING_ROUNDS: u64 = 8;
 
@@ -171,8 +174,12 @@ fn marked_ms(evidence: &Observed, op: &Operation, mark: &Deadline) -> Option<u64
         let is_trap = |nodes: &BTreeSet<NodeNo>| {
             nodes.iter().any(fails) && (mark.unnoticed || nodes.len() > 1)
         };
-        // That is the first one that is live. Their order is known while the ring stays.
-        let choices = if evidence.rings.seen.is_empty() { 1 } else { usize::MAX };
+        // That is the first one that does not count as slow. Their order is known while the ring
+        // stays.
+        let passed_over =
+            site.replicas.iter().take_while(|nodes| may_seem_slow(evidence, nodes, mark));
+        let choices =
+            if evidence.rings.seen.is_empty() { passed_over.count() + 1 } else { usize::MAX };
         let stands_in = |node: &&NodeNo| {
             op.asked.sloppy && !fails(node) && !(op.is_renewal() && **node == op.node)
         };
@@ -188,6 +195,14 @@ fn marked_ms(evidence: &Observed, op: &Operation, mark: &Deadline) -> Option<u64
         needs_fallbacks |= homes < need;
     }
     Some(ms + if needs_fallbacks { mark.fallback_ms } else { 0 })
+}
+
+/// True if one of `nodes` fails in an earlier mark, so lately that others may still avoid it.
+fn may_seem_slow(evidence: &Observed, nodes: &BTreeSet<NodeNo>, mark: &Deadline) -> bool {
+    evidence.terms.deadlines.iter().any(|earlier| {
+        (earlier.to_ms..earlier.to_ms + SLOW_FOR_MS).contains(&mark.from_ms)
+            && earlier.without.iter().any(|node| nodes.contains(node))
+    })
 }
 
 /// The time of `op` in a run without a contract, if nothing at all has been wrong for a while.

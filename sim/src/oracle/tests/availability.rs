@@ -193,6 +193,25 @@ fn only_a_forwarded_write_depends_on_a_failure_that_is_unnoticed() {
 }
 
 #[test]
+fn a_write_may_be_forwarded_past_a_replica_for_a_minute_after_its_failure() {
+    for (earlier, ago_ms, failing, expected) in [
+        (1, 59_999, 2, UNMARKED),
+        (1, 60_000, 2, VIOLATION),
+        (1, 1_000, 3, VIOLATION),
+        (3, 1_000, 2, VIOLATION),
+    ] {
+        let late = run("a: put 1 n4 @70000-70050 => unknown 503").down(failing).unnoticed();
+        let late = late.mark(|mark| (mark.from_ms, mark.to_ms) = (69_000, 80_000));
+        let (to_ms, without) = (69_000 - ago_ms, vec![NodeNo(earlier)]);
+        late.with(|observed| {
+            observed.terms.faults_ms = 80_000;
+            observed.terms.deadlines.push(Deadline { to_ms, without, ..Deadline::default() });
+        })
+        .is(expected);
+    }
+}
+
+#[test]
 fn remote_datacenters_count_only_for_requests_that_need_them() {
     failed("put 1").wan(500).down(4).down(5).down(6).is(VIOLATION);
     let each = || failed("put 1").with(|observed| observed.history.ops[0].asked.each = Some(2));
