@@ -68,6 +68,8 @@ struct Inner {
     socket: UdpSocket,
     /// Wakes callers that wait for a change of members.
     changed: Notify,
+    /// Wakes the task that saves addresses.
+    spare_up: Notify,
     /// Wakes the ticking task: the next tick may be due earlier now.
     tick_moved: Notify,
     stop: Notify,
@@ -133,6 +135,7 @@ impl Gossip {
             state: Mutex::new(State { machine, rng: rng::fork("gossip"), last_call: local_time() }),
             socket,
             changed: Notify::new(),
+            spare_up: Notify::new(),
             tick_moved: Notify::new(),
             stop: Notify::new(),
             seeds: Mutex::new(seeds.collect()),
@@ -387,6 +390,12 @@ impl Gossip {
         .await;
     }
 
+    /// Waits until a member has come up that can hold data, and is not in the ring. One that has
+    /// since the last call counts too.
+    pub(crate) async fn heard_a_spare(&self) {
+        self.inner.spare_up.notified().await;
+    }
+
     /// Waits until `look` finds something in the machine.
     async fn wait<T>(&self, mut look: impl FnMut(&Machine) -> Option<T>) -> T {
         loop {
@@ -581,6 +590,10 @@ impl Inner {
             peer.set_address(&view.info.rpc);
         }
         cluster.set_health(&view.info.name, view.health);
+        let may_store = view.health == Health::Up && view.info.vnodes > 0 && !view.is_self;
+        if may_store && cluster.view().ring().index_of(&view.info.name).is_none() {
+            self.spare_up.notify_one();
+        }
     }
 
     /// Remembers why a datagram from a seed was dropped.

@@ -174,12 +174,13 @@ pub(crate) async fn follow_and_tell(
             }
         }
         // A node can be ready while it knows only its seeds. If it crashed before it had saved the
-        // other owners, it would depend on those seeds at its next start.
+        // other owners and the spare nodes, it would depend on those seeds at its next start.
         tokio::select! {
             biased;
             () = gossip.heard_any_owner(&unknown) => {
                 event::OwnerSavedEarly { unknown: unknown.len() }.note();
             }
+            () = gossip.heard_a_spare(), if !mutant("spare-nodes-are-saved-late") => {}
             () = ring_after(&cluster, view.ring().number()) => {}
             () = time::sleep(SAVE_EVERY.min(every)) => {}
         }

@@ -314,6 +314,7 @@ const MEMBERSHIP: &[Bug] = &[
     ("goodbye-is-ignored", "a member that stops is taken for live"),
     ("forgotten-proxy-is-not-reported", "a node that missed a proxy's death gets no second report"),
     ("reports-are-picked-by-chance", "among many dead nodes, a remote suspect gets no witness"),
+    ("spare-nodes-are-saved-late", "after short lives, spare nodes know only their dead seed"),
     ("remote-suspect-waits-for-chance", "a node does not ask the datacenter of a suspect"),
     ("remote-reports-hide-a-witness", "a node that never knew a dead proxy does not count"),
     ("outages-delay-remote-detection", "a few long gaps raise the time that a remote node gets"),
