@@ -226,6 +226,11 @@ impl Gossip {
         (newest, machine.having_ring(newest))
     }
 
+    /// The members that were heard to have the ring `number`.
+    pub(crate) fn having_ring(&self, number: RingNumber) -> Vec<Arc<str>> {
+        self.inner.lock().machine.having_ring(number)
+    }
+
     /// True if all these members told this one that they have no ring yet.
     pub fn have_no_ring(&self, names: &[&str]) -> bool {
         let state = self.inner.lock();

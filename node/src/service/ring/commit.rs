@@ -389,12 +389,14 @@ impl RingKeeper {
         answers
     }
 
-    /// Closes the ring when all replicas have moved, and ends votes whose proposer went away. The
-    /// first live voter does this for all. Never returns.
+    /// Breaks ties, ends votes whose proposer went away, and closes the ring when all replicas have
+    /// moved. The first live voter closes it for all. Never returns.
     pub(super) async fn close_rings(self: Arc<Self>) {
         let mut undecided: Option<((RingRecord, Catalog), Instant)> = None;
+        let mut equal = None;
         loop {
             time::sleep(CLOSE_EVERY).await;
+            self.break_tie(&mut equal).await;
             self.make_room_for_leaving().await;
             let accepted = self.accepted().await;
             undecided = match (accepted, undecided) {
@@ -435,7 +437,7 @@ impl RingKeeper {
     /// True if a step that no operator has asked for may begin a new era. That outranks all rings
     /// that the voters have forgotten, so no member may have one: none is heard to, and none is
     /// away that may have joined since.
-    fn may_begin_anew(&self) -> bool {
+    pub(super) fn may_begin_anew(&self) -> bool {
         let view = self.view();
         let may_have_joined = self.gossip.members().iter().any(|member| {
             let is_spare =

@@ -74,11 +74,19 @@ impl RingKeeper {
     }
 
     async fn get_ring(&self, from: &str) -> Result<(), String> {
-        let Some(peer) = self.cluster.peer_called(from) else { return Ok(()) };
+        let Some((record, catalog)) = self.ring_of(from).await? else { return Ok(()) };
+        self.adopt_with(record, catalog).await.map_err(|error| error.to_string())
+    }
+
+    /// The ring of the member called `name`, and its catalog. `None` for this node itself.
+    pub(super) async fn ring_of(
+        &self,
+        name: &str,
+    ) -> Result<Option<(RingRecord, Catalog)>, String> {
+        let Some(peer) = self.cluster.peer_called(name) else { return Ok(None) };
         let deadline = calls::peer_deadline(&peer, Distance::Remote, ANSWER_WITHIN);
         let head = RequestHead { request_id: 0, deadline };
-        let (record, catalog) = fetch_ring(&peer, head).await.map_err(|error| error.to_string())?;
-        self.adopt_with(record, catalog).await.map_err(|error| error.to_string())
+        fetch_ring(&peer, head).await.map(Some).map_err(|error| error.to_string())
     }
 }
 
