@@ -154,7 +154,7 @@ impl Mover {
         cleared.await.map_err(cannot_write)
     }
 
-    /// Offers all data of `partition` to its home replicas. False if it has to stay for another try.
+    /// Offers all data of `partition` to its home replicas. False if it must stay for another try.
     ///
     /// If this node is to receive the partition, the others may wait for it to clear the place. So
     /// what they have not taken by `deadline` goes to the quarantine then.
