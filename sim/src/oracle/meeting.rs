@@ -25,6 +25,7 @@
 
 use std::collections::BTreeSet;
 
+use super::availability::placement::datacenter;
 use super::bits::Bits;
 use super::disaster;
 use super::knowledge::{KeyView, effective_until};
@@ -213,8 +214,8 @@ fn sloppiness(evidence: &Observed, op: &Operation, need: u8) -> Option<&'static 
         .then_some("sloppy-at-removed-node")
 }
 
-/// True if `op` is local, and the ring of its node has N=1 there. So its R is 1, although the
-/// history has the R of the plan's highest N.
+/// True if `op` is local, and the ring of its node has N=1 there, or may be changing to or from
+/// that. So its R may be 1, although the history has the R of the plan's highest N.
 fn has_one_replica(evidence: &Observed, op: &Operation) -> bool {
     let number = evidence.ring_of(op.node, op.start_ns);
     let Some(ring) = evidence.rings.seen.iter().find(|ring| ring.number == number) else {
@@ -222,7 +223,10 @@ fn has_one_replica(evidence: &Observed, op: &Operation) -> bool {
     };
     let replicas = ring.holders[op.key.0 as usize].iter();
     let local = replicas.filter(|nodes| nodes.iter().any(|at| evidence.are_near(op.node, *at)));
-    local.count() == 1 && op.asked.each.is_none() && !evidence.is_global(op)
+    let layout = evidence.network.layout.as_ref().filter(|_| !ring.is_closed);
+    let planned = layout.and_then(|layout| layout.factors.get(&datacenter(evidence, op.node)));
+    let may_be_one = local.count() == 1 || planned.is_some_and(|factors| factors.contains(&1));
+    may_be_one && op.asked.each.is_none() && !evidence.is_global(op)
 }
 
 /// True if `home` could exchange nothing with any node of `far` in this time, and one of these was
