@@ -214,7 +214,7 @@ fn sloppiness(evidence: &Observed, op: &Operation, need: u8) -> Option<&'static 
         .then_some("sloppy-at-removed-node")
 }
 
-/// True if `op` is local, and the ring of its node has N=1 there, or may be changing to or from
+/// True if `op` is local, and the ring of its node has N=1 there, or changes N to or from
 /// that. So its R may be 1, although the history has the R of the plan's highest N.
 fn has_one_replica(evidence: &Observed, op: &Operation) -> bool {
     let number = evidence.ring_of(op.node, op.start_ns);
@@ -223,9 +223,17 @@ fn has_one_replica(evidence: &Observed, op: &Operation) -> bool {
     };
     let replicas = ring.holders[op.key.0 as usize].iter();
     let local = replicas.filter(|nodes| nodes.iter().any(|at| evidence.are_near(op.node, *at)));
-    let layout = evidence.network.layout.as_ref().filter(|_| !ring.is_closed);
+    let stored = evidence.stored_ring(op.node, op.start_ns);
+    let factors = stored.and_then(|ring| evidence.registers.acceptors.get(&ring.digest));
+    let changing = match factors.map(Vec::as_slice) {
+        Some([higher, lower]) => higher.len() - lower.len(),
+        Some(_) | None => 0,
+    };
+    // The ring does not say in which datacenter N changes.
+    let layout = evidence.network.layout.as_ref();
     let planned = layout.and_then(|layout| layout.factors.get(&datacenter(evidence, op.node)));
-    let may_be_one = local.count() == 1 || planned.is_some_and(|factors| factors.contains(&1));
+    let (count, is_planned) = (local.count(), planned.is_some_and(|all| all.contains(&1)));
+    let may_be_one = count == 1 || is_planned && count == changing + 1;
     may_be_one && op.asked.each.is_none() && !evidence.is_global(op)
 }
 

@@ -254,11 +254,11 @@ fn a_removed_node_may_answer_only_sloppy_reads_of_one_replica() {
 
 #[test]
 fn the_ring_of_a_removed_node_says_whether_its_quorum_is_one_replica() {
-    for (replicas, is_closed, least, expected) in [
-        (1, true, 1, "sloppy-at-removed-node"),
-        (2, true, 1, "violation"),
-        (2, false, 1, "sloppy-at-removed-node"),
-        (2, false, 2, "violation"),
+    for (replicas, is_changing, least, expected) in [
+        (1, false, 1, "sloppy-at-removed-node"),
+        (2, false, 1, "violation"),
+        (2, true, 1, "sloppy-at-removed-node"),
+        (2, true, 2, "violation"),
     ] {
         let mut run =
             observed("a: put 1 w3 @100-110 => acked \n b: get n3 r2 sloppy @600-610 => none");
@@ -268,10 +268,13 @@ fn the_ring_of_a_removed_node_says_whether_its_quorum_is_one_replica() {
         for (number, owners) in [(1, [3, 1]), (2, [2, 1])] {
             let owners = owners.map(NodeNo).to_vec();
             let holders = vec![owners[..replicas].iter().map(|owner| vec![*owner]).collect(); 2];
-            run.rings.seen.push(Ring { number, is_closed, owners, holders });
+            run.rings.seen.push(Ring { number, is_closed: false, owners, holders });
         }
+        let taken = crate::history::RingTaken { node: NodeNo(3), number: 1, digest: 1, at_ns: 0 };
+        run.rings.taken.push(taken);
+        run.registers.acceptors.extend(is_changing.then(|| (1, vec![vec![0, 1], vec![0]])));
         run.rings.removed = vec![Removed { node: NodeNo(3), from_ns: 90 * MS, heard_ns: 700 * MS }];
-        assert_eq!(verdict(&run, "stale-read"), expected, "N={replicas} {is_closed} {least}");
+        assert_eq!(verdict(&run, "stale-read"), expected, "N={replicas} {is_changing} {least}");
     }
 }
 
