@@ -201,13 +201,17 @@ fn too_many(
     }
     let begun = view.attempts.iter().enumerate();
     let begun = begun.take_while(|(_, other)| other.op.start_ns <= written.op.end_ns);
-    let beside: BTreeSet<usize> = begun
-        .filter(|&(index, other)| {
-            index != at && !written.seen.must.contains(index) && !other.seen.must.contains(at)
-        })
-        .map(|(index, _)| chains[index])
-        .collect();
-    let most = 1 + beside.len() + come_back(view, view.attempts.len(), written.op.end_ns);
+    // A slow write can be read and replaced before its ack. Its successors then take its place.
+    let (mut beside, mut successors) = (BTreeSet::new(), BTreeSet::new());
+    for (index, other) in begun {
+        if other.seen.must.contains(at) {
+            successors.insert(chains[index]);
+        } else if index != at && !written.seen.must.contains(index) {
+            beside.insert(chains[index]);
+        }
+    }
+    let returned = come_back(view, view.attempts.len(), written.op.end_ns);
+    let most = successors.len().max(1) + beside.len() + returned;
     let most = if view.last_write { 1 } else { most };
     let problem = if siblings == 0 {
         "no sibling at all, though the write itself is one".to_string()

@@ -482,3 +482,15 @@ fn a_node_on_an_older_image_may_take_its_replica_back() {
         assert_eq!(verdict(&run, "hand-over-before-delete"), expected);
     }
 }
+
+#[test]
+fn a_late_ack_may_count_the_writes_that_have_replaced_its_own() {
+    for (second_ms, is_right) in [(40, true), (110, false)] {
+        let run = observed(&format!(
+            "a: put 1 @0-100 => acked 2/2 \n b: get c2 @10-15 => 1 \n \
+             c: put 2 from b c2 @20-25 => acked \n \
+             d: put 3 from b c3 @{second_ms}-120 => acked 2/2"
+        ));
+        assert_eq!(verdict(&run, "sibling-count") != "violation", is_right, "{second_ms}");
+    }
+}
