@@ -18,6 +18,8 @@ pub(crate) struct Data {
     pub(crate) has_room_to_salvage: bool,
     /// When a read counted the reply of a fallback; `None`: unknown.
     pub(crate) fallback_replies: Option<Notes>,
+    /// When a read ended with one reply, and whose that was.
+    pub(crate) lone_replies: Notes<NodeNo>,
     /// When a node corrected its clock for a key, by how many milliseconds; `None`: unknown.
     pub(crate) corrections: Option<Notes<i64>>,
     /// When a node renewed which value; `None`: unknown.
@@ -38,8 +40,14 @@ pub(crate) struct Spread {
 }
 
 /// The events of one kind with their times, in order, by key and node.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct Notes<T = ()>(BTreeMap<(KeyIndex, NodeNo), Vec<(u64, T)>>);
+
+impl<T> Default for Notes<T> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
 
 impl<T> Notes<T> {
     /// Adds the next event.

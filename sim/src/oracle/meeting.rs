@@ -16,16 +16,15 @@
 //! Sloppy quorums need not overlap then. In runs with two versions, this applies to all sloppy
 //! reads.
 //!
-//! Exemption `sloppy-at-removed-node`: A sloppy read with R=1 may have asked a node that has not
-//! learned of its removal. The contacted node is not a storage node throughout. Only strict reads
-//! confirm the ring.
+//! Exemption `sloppy-at-removed-node`: A sloppy read with R=1 took its reply from a node that had
+//! not learned of its removal. The contacted node is not a storage node throughout. Only strict
+//! reads confirm the ring.
 //!
 //! Exemption `source-unreachable`: A replica lost the write, and another home replica was
 //! unreachable between that and the read. A replica recovers from live ones only.
 
 use std::collections::BTreeSet;
 
-use super::availability::placement::datacenter;
 use super::bits::Bits;
 use super::disaster;
 use super::knowledge::{KeyView, effective_until};
@@ -209,32 +208,12 @@ fn sloppiness(evidence: &Observed, op: &Operation, need: u8) -> Option<&'static 
     }
     // Storage nodes that stay know of a removal before it takes effect. Proxies may not.
     let stays = || evidence.rings.seen.iter().all(|ring| ring.owners.contains(&op.node));
-    let is_unaware = !evidence.removed_unawares(op.start_ns, end_ns).is_empty();
-    (is_unaware && !stays() && (need == 1 || has_one_replica(evidence, op)))
-        .then_some("sloppy-at-removed-node")
-}
-
-/// True if `op` is local, and the ring of its node has N=1 there, or changes N to or from
-/// that. So its R may be 1, although the history has the R of the plan's highest N.
-fn has_one_replica(evidence: &Observed, op: &Operation) -> bool {
-    let number = evidence.ring_of(op.node, op.start_ns);
-    let Some(ring) = evidence.rings.seen.iter().find(|ring| ring.number == number) else {
-        return false;
-    };
-    let replicas = ring.holders[op.key.0 as usize].iter();
-    let local = replicas.filter(|nodes| nodes.iter().any(|at| evidence.are_near(op.node, *at)));
-    let stored = evidence.stored_ring(op.node, op.start_ns);
-    let factors = stored.and_then(|ring| evidence.registers.acceptors.get(&ring.digest));
-    let changing = match factors.map(Vec::as_slice) {
-        Some([higher, lower]) => higher.len() - lower.len(),
-        Some(_) | None => 0,
-    };
-    // The ring does not say in which datacenter N changes.
-    let layout = evidence.network.layout.as_ref();
-    let planned = layout.and_then(|layout| layout.factors.get(&datacenter(evidence, op.node)));
-    let (count, is_planned) = (local.count(), planned.is_some_and(|all| all.contains(&1)));
-    let may_be_one = count == 1 || is_planned && count == changing + 1;
-    may_be_one && op.asked.each.is_none() && !evidence.is_global(op)
+    // Where N changes, the history has the R of the highest N, and the read may have had less.
+    let may_ask_one = need == 1 || evidence.rules.n_changes;
+    let unaware = evidence.removed_unawares(op.start_ns, end_ns);
+    let replies = evidence.data.lone_replies.during(op, end_ns);
+    let rests_on_one = replies.iter().any(|(_, replica)| unaware.contains(replica));
+    (may_ask_one && rests_on_one && !stays()).then_some("sloppy-at-removed-node")
 }
 
 /// True if `home` could exchange nothing with any node of `far` in this time, and one of these was

@@ -47,6 +47,7 @@ events! {
     FallbackReplied { key: Token, at: NodeIndex } "counts a fallback's response for {key}";
     FillingReplicaPassedOver { key: Token } "does not read {key} from a replica that is filling";
     FreedFallbackTaken { key: Token, at: NodeIndex } "sends {key} to a fallback that became free";
+    LoneReplyTaken { key: Token, of: Member } "ends a read of {key} with the reply of {of} alone";
     NextHolderIsFallback { key: Token, at: NodeIndex }
         "takes the next holder of {key} as a fallback";
     OnlyCandidateRefused { question: u64, at: NodeIndex } "is refused by a new replica's only node";

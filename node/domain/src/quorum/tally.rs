@@ -178,6 +178,15 @@ impl ReadTally {
         self.replies.iter().any(|reply| reply.from == node)
     }
 
+    /// The node that has replied, if there is exactly one.
+    #[doc(hidden)]
+    pub fn lone_reply(&self) -> Option<NodeIndex> {
+        match self.replies.as_slice() {
+            [reply] => Some(reply.from),
+            _ => None,
+        }
+    }
+
     /// Counts a replica that refused or will not answer.
     pub fn fail(&mut self, slot: usize) {
         let at = self.waiting.iter().position(|waiting| *waiting == slot);

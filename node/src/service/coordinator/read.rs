@@ -155,6 +155,12 @@ impl Coordinator {
             // The removed node did not know yet that others hold its replicas.
             return Err(self.unmet(head.deadline, tally.required(), 0, 0));
         }
+        if event::ARE_READ
+            && let Some(node) = tally.lone_reply()
+        {
+            let of = event::Member::named(view.name(node));
+            event::LoneReplyTaken { key: key.token(), of }.note();
+        }
         let answer = tally.answer(self.replica.policy(key.bucket()));
         if event::ARE_READ && time::now() >= head.deadline {
             event::ReadOverdue { key: key.token() }.note();

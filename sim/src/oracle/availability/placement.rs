@@ -128,7 +128,7 @@ pub(super) fn counts(levels: &[Level], site: &Site) -> Vec<(usize, usize)> {
     site.factors.range(1..).copied().flat_map(of).collect()
 }
 
-pub(in crate::oracle) fn datacenter(evidence: &Observed, node: NodeNo) -> u32 {
+pub(super) fn datacenter(evidence: &Observed, node: NodeNo) -> u32 {
     evidence.datacenters.get(node.index()).copied().unwrap_or(1)
 }
 

@@ -232,49 +232,46 @@ fn a_hinted_ack_exempts_no_read_once_enough_replicas_have_the_write() {
     }
 }
 
+/// A `read` that misses an acked write. It took the reply of `replica` alone at `reply_ms`. The
+/// node n3 is removed, and learns of that at 700 ms.
+fn read_beside_a_removed_node(read: &str, replica: u32, reply_ms: u64) -> Observed {
+    let mut run =
+        observed(&format!("a: put 1 w3 @100-110 => acked \n b: get {read} @600-610 => none"));
+    let owners = [1, 2, 4].map(NodeNo).to_vec();
+    let holders = vec![owners.iter().map(|owner| vec![*owner]).collect(); 2];
+    run.rings.seen = vec![Ring { number: 2, is_closed: true, owners, holders }];
+    run.rings.removed = vec![Removed { node: NodeNo(3), from_ns: 90 * MS, heard_ns: 700 * MS }];
+    let contacted = run.history.ops[1].node;
+    run.data.lone_replies.add(KeyIndex(0), contacted, reply_ms * MS, NodeNo(replica));
+    run
+}
+
 #[test]
 fn a_removed_node_may_answer_only_sloppy_reads_of_one_replica() {
     for (read, heard_ms, expected) in [
         ("n3 r1 sloppy", 700, "sloppy-at-removed-node"),
+        ("n5 r1 sloppy", 700, "sloppy-at-removed-node"),
         ("n3 r1 sloppy", 599, "violation"),
         ("n1 r1 sloppy", 700, "violation"),
         ("n3 r2 sloppy", 700, "violation"),
         ("n3 r1", 700, "violation"),
     ] {
-        let mut run =
-            observed(&format!("a: put 1 w3 @100-110 => acked \n b: get {read} @600-610 => none"));
-        let owners = [1, 2, 4].map(NodeNo).to_vec();
-        let holders = vec![owners.iter().map(|owner| vec![*owner]).collect(); 2];
-        run.rings.seen = vec![Ring { number: 2, is_closed: true, owners, holders }];
-        run.rings.removed =
-            vec![Removed { node: NodeNo(3), from_ns: 90 * MS, heard_ns: heard_ms * MS }];
+        let mut run = read_beside_a_removed_node(read, 3, 605);
+        run.rings.removed[0].heard_ns = heard_ms * MS;
         assert_eq!(verdict(&run, "stale-read"), expected, "{read}");
     }
 }
 
 #[test]
-fn the_ring_of_a_removed_node_says_whether_its_quorum_is_one_replica() {
-    for (replicas, is_changing, least, expected) in [
-        (1, false, 1, "sloppy-at-removed-node"),
-        (2, false, 1, "violation"),
-        (2, true, 1, "sloppy-at-removed-node"),
-        (2, true, 2, "violation"),
-    ] {
-        let mut run =
-            observed("a: put 1 w3 @100-110 => acked \n b: get n3 r2 sloppy @600-610 => none");
-        run.rules.n_changes = true;
-        run.network.layout = super::availability::run("").0.network.layout;
-        run.network.layout.as_mut().unwrap().factors = [(1, [least, 3].into())].into();
-        for (number, owners) in [(1, [3, 1]), (2, [2, 1])] {
-            let owners = owners.map(NodeNo).to_vec();
-            let holders = vec![owners[..replicas].iter().map(|owner| vec![*owner]).collect(); 2];
-            run.rings.seen.push(Ring { number, is_closed: false, owners, holders });
+fn only_a_read_that_took_the_reply_of_the_removed_node_alone_is_exempt() {
+    for (read, n_changes) in [("n3 r1 sloppy", false), ("n3 r2 sloppy", true)] {
+        for (replica, reply_ms, expected) in
+            [(3, 605, "sloppy-at-removed-node"), (1, 605, "violation"), (3, 599, "violation")]
+        {
+            let mut run = read_beside_a_removed_node(read, replica, reply_ms);
+            run.rules.n_changes = n_changes;
+            assert_eq!(verdict(&run, "stale-read"), expected, "{read}: n{replica}, {reply_ms} ms");
         }
-        let taken = crate::history::RingTaken { node: NodeNo(3), number: 1, digest: 1, at_ns: 0 };
-        run.rings.taken.push(taken);
-        run.registers.acceptors.extend(is_changing.then(|| (1, vec![vec![0, 1], vec![0]])));
-        run.rings.removed = vec![Removed { node: NodeNo(3), from_ns: 90 * MS, heard_ns: 700 * MS }];
-        assert_eq!(verdict(&run, "stale-read"), expected, "N={replicas} {is_changing} {least}");
     }
 }
 

@@ -46,6 +46,11 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
                 let keys = words.sharing.get(&key.0).into_iter().flatten();
                 keys.for_each(|key| fallback_replies.add(*key, node, at_ns, ()));
             },
+            node::LoneReplyTaken { key, of } => {
+                let Some(replica) = words.nodes.get(&of.0) else { continue };
+                let keys = words.sharing.get(&key.0).into_iter().flatten();
+                keys.for_each(|key| data.lone_replies.add(*key, node, at_ns, *replica));
+            },
             node::ClockOverruled { key, by_ms } => {
                 let keys = words.sharing.get(&key.0).into_iter().flatten();
                 keys.for_each(|key| corrections.add(*key, node, at_ns, by_ms));
