@@ -68,8 +68,6 @@ struct Inner {
     socket: UdpSocket,
     /// Wakes callers that wait for a change of members.
     changed: Notify,
-    /// Wakes the task that saves addresses.
-    spare_up: Notify,
     /// Wakes the ticking task: the next tick may be due earlier now.
     tick_moved: Notify,
     stop: Notify,
@@ -135,7 +133,6 @@ impl Gossip {
             state: Mutex::new(State { machine, rng: rng::fork("gossip"), last_call: local_time() }),
             socket,
             changed: Notify::new(),
-            spare_up: Notify::new(),
             tick_moved: Notify::new(),
             stop: Notify::new(),
             seeds: Mutex::new(seeds.collect()),
@@ -383,22 +380,9 @@ impl Gossip {
         self.inner.stop.notify_one();
     }
 
-    /// Waits until one of `names` is known as a member that can hold data.
-    pub(crate) async fn heard_any_owner(&self, names: &[&str]) {
-        if names.is_empty() {
-            return std::future::pending().await;
-        }
-        self.wait(|machine| {
-            let mut views = names.iter().filter_map(|name| machine.view(name, time::now()));
-            views.any(|view| view.health != Health::Unknown && view.info.vnodes > 0).then_some(())
-        })
-        .await;
-    }
-
-    /// Waits until a member has come up that can hold data, and is not in the ring. One that has
-    /// since the last call counts too.
-    pub(crate) async fn heard_a_spare(&self) {
-        self.inner.spare_up.notified().await;
+    /// Waits until a member was heard that can hold data, and `is_new`. Returns its name.
+    pub(crate) async fn new_storing_member(&self, is_new: impl Fn(&str) -> bool) -> Arc<str> {
+        self.wait(|machine| machine.storing_members().find(|name| is_new(name)).cloned()).await
     }
 
     /// Waits until `look` finds something in the machine.
@@ -595,10 +579,6 @@ impl Inner {
             peer.set_address(&view.info.rpc);
         }
         cluster.set_health(&view.info.name, view.health);
-        let may_store = view.health == Health::Up && view.info.vnodes > 0 && !view.is_self;
-        if may_store && cluster.view().ring().index_of(&view.info.name).is_none() {
-            self.spare_up.notify_one();
-        }
     }
 
     /// Remembers why a datagram from a seed was dropped.

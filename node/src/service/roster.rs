@@ -35,7 +35,7 @@ const NAME: &str = "members.json";
 const NEW_NAME: &str = "members.json.new";
 const VERSION: u64 = 1;
 
-/// Shortest time between two replacements of the file, once it has all owners.
+/// Shortest time between two replacements of the file, unless a new member can hold data.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
 
 /// The same if only generations have risen. Well below the quiet time of a tombstone.
@@ -156,8 +156,7 @@ pub(crate) async fn follow_and_tell(
         let mut members = members_to_save(&owners, known.map(|view| &view.info).collect(), &saved);
         let own = heard.iter().find(|view| view.is_self && !mutant("proxy-forgets-its-address"));
         members.extend(own.map(|view| (&*view.info.name, &view.info)));
-        let unknown: Vec<&str> =
-            owners.into_iter().filter(|name| !members.contains_key(name)).collect();
+        let listed: BTreeSet<String> = members.keys().map(|name| (*name).to_owned()).collect();
         let members: Vec<MemberInfo> = members.into_values().cloned().collect();
         let mut every = SAVE_GENERATIONS_EVERY;
         if !view.ring().record().is_closed() && !mutant("hand-over-is-remembered-late") {
@@ -175,12 +174,18 @@ pub(crate) async fn follow_and_tell(
         }
         // A node can be ready while it knows only its seeds. If it crashed before it had saved the
         // other owners and the spare nodes, it would depend on those seeds at its next start.
+        let is_new = |name: &str| {
+            !listed.contains(name)
+                && (owners.contains(&name) || !mutant("spare-nodes-are-saved-late"))
+        };
         tokio::select! {
             biased;
-            () = gossip.heard_any_owner(&unknown) => {
-                event::OwnerSavedEarly { unknown: unknown.len() }.note();
+            name = gossip.new_storing_member(is_new) => {
+                if owners.contains(&&*name) {
+                    let unknown = owners.iter().filter(|owner| is_new(owner)).count();
+                    event::OwnerSavedEarly { unknown }.note();
+                }
             }
-            () = gossip.heard_a_spare(), if !mutant("spare-nodes-are-saved-late") => {}
             () = ring_after(&cluster, view.ring().number()) => {}
             () = time::sleep(SAVE_EVERY.min(every)) => {}
         }

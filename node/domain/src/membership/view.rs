@@ -59,6 +59,14 @@ impl Machine {
         self.members.get(hash_of(name)).map(|entry| self.view_of(entry, now))
     }
 
+    /// The names of the other members that were heard, and can hold data.
+    #[doc(hidden)]
+    pub fn storing_members(&self) -> impl Iterator<Item = &Arc<str>> {
+        let heard = self.members.values().filter(|entry| entry.health != Health::Unknown);
+        let infos = heard.map(|entry| &entry.record.info);
+        infos.filter(|info| info.vnodes > 0 && !info.is_placeholder()).map(|info| &info.name)
+    }
+
     /// Health of the member called `name`; [`Health::Unknown`] if there is none.
     pub fn health(&self, name: &str) -> Health {
         if name == &*self.own.info.name {
