@@ -385,7 +385,7 @@ const RINGS: &[Bug] = &[
         "receiver-hides-its-attempt",
         "an older copy takes a replica back while its receiver takes it",
     ),
-    ("tied-rings-stay", "after a disaster, two different rings with one number stay in use"),
+    ("forked-rings-stay", "after a disaster, two different rings with one number stay in use"),
     ("hand-off-gives-up", "acked writes are quarantined because their replicas are away for 5 s"),
     ("hand-off-is-not-synced", "the data of an old folder is acked before it is synced"),
     ("hand-off-takes-itself-for-the-holder", "an old folder never finds a replica's new holder"),

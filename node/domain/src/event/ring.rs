@@ -45,7 +45,7 @@ events! {
     RemovedPartitionWanted { partition: u32 } "is to get partition {partition} back";
     RingFetchFailed "cannot fetch a newer ring";
     RingFetchHedged "asks one more member for a newer ring";
-    RingTied { ring: RingNumber } "finds that another node has a different ring {ring}";
+    RingForked { ring: RingNumber } "finds that another node has a different ring {ring}";
     RootGiven { partition: u32, root: Hash } "begins to hand partition {partition} over";
     RootWanted { partition: u32, root: Hash } "asks to take partition {partition} over";
     StartedInLaterEra { ring: RingNumber } "starts with ring {ring}";

@@ -389,14 +389,12 @@ impl RingKeeper {
         answers
     }
 
-    /// Breaks ties, ends votes whose proposer went away, and closes the ring when all replicas have
-    /// moved. The first live voter closes it for all. Never returns.
+    /// Ends votes whose proposer went away, and closes the ring when all replicas have moved. The
+    /// first live voter closes it for all. Never returns.
     pub(super) async fn close_rings(self: Arc<Self>) {
         let mut undecided: Option<((RingRecord, Catalog), Instant)> = None;
-        let mut equal = None;
         loop {
             time::sleep(CLOSE_EVERY).await;
-            self.break_tie(&mut equal).await;
             self.make_room_for_leaving().await;
             let accepted = self.accepted().await;
             undecided = match (accepted, undecided) {

@@ -12,7 +12,7 @@
 //! |---|---|
 //! | `mod` | the ring file, and the answers to other nodes |
 //! | `following` | gets newer rings from the members that have them |
-//! | `ties` | replaces two different rings that have one number |
+//! | `forks` | replaces two different rings that have one number |
 //! | `autojoin` | a new node that asks for data by itself |
 //! | `condition` | what nodes tell of their disks, and whether they are about to stop |
 //! | `outdated` | what an older copy of the folder must stop serving |
@@ -33,11 +33,11 @@ pub mod commit;
 pub(crate) mod condition;
 mod fencing;
 pub(super) mod following;
+mod forks;
 mod may_stop;
 pub(crate) mod objection;
 pub(super) mod outdated;
 mod removing;
-mod ties;
 pub mod transfer;
 mod unwanted;
 

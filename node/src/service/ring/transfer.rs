@@ -96,6 +96,7 @@ impl Transfer {
         });
         tasks.spawn(keeper.clone().follow_rings());
         tasks.spawn(keeper.clone().close_rings());
+        tasks.spawn(keeper.clone().end_forks());
         if let Some(quiet) = autojoin {
             tasks.spawn(keeper.clone().join_when_quiet(quiet));
         }

@@ -1,4 +1,4 @@
-//! Finds two different rings with one number, and lets a later one replace both.
+//! Finds a fork, which is two different rings with one number, and lets a later ring replace both.
 //!
 //! Voters on empty or old directories have forgotten their votes, so after a disaster they can
 //! decide a number again. Gossip carries only numbers, and would leave both rings in use for ever.
@@ -19,19 +19,31 @@ use crate::domain::membership::MemberInfo;
 use crate::domain::ring::{Ring, RingNumber, RingRecord};
 use crate::runtime::{mutant, rng, time};
 
-/// The longest pause before a proposal. If both sides decide at once, the next number is tied too.
+/// Time between two looks for a neighbor to compare with.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// The longest pause before a proposal. If both sides decide at once, the next number forks too.
 const PAUSE_MAX_MS: u64 = 4_000;
 
 /// A ring number and a process. A process never has two rings with one number.
-pub(super) type Compared = (RingNumber, u64);
+type Compared = (RingNumber, u64);
 
 impl RingKeeper {
+    /// Ends each fork of the ring that this node finds. Never returns.
+    pub(super) async fn end_forks(self: Arc<Self>) {
+        let mut equal = None;
+        loop {
+            time::sleep(LOOK_EVERY).await;
+            self.replace_if_forked(&mut equal).await;
+        }
+    }
+
     /// Compares this node's ring with that of its neighbor, unless they were `equal` before.
-    pub(super) async fn break_tie(&self, equal: &mut Option<Compared>) {
+    async fn replace_if_forked(&self, equal: &mut Option<Compared>) {
         let view = self.view();
         let number = view.ring().number();
         // The first ring follows from the configuration, and not from a vote.
-        if number == RingNumber::FIRST || mutant("tied-rings-stay") {
+        if number == RingNumber::FIRST || mutant("forked-rings-stay") {
             return;
         }
         let Some(neighbor) = self.neighbor_with(number) else { return };
@@ -39,24 +51,24 @@ impl RingKeeper {
             return;
         }
         let Ok(Some((record, catalog))) = self.ring_of(&neighbor.name).await else { return };
-        if !are_tied(view.ring(), &record, &catalog) {
+        if !is_fork(view.ring(), &record, &catalog) {
             *equal = (record.number == number).then_some((number, neighbor.process));
             return;
         }
-        event::RingTied { ring: number }.note();
+        event::RingForked { ring: number }.note();
         tracing::warn!(
             %number,
             member = %neighbor.name,
             "another node has a different ring with this number: one will replace the other"
         );
-        let pause_ms = rng::fork("ring-tie").random_range(0..=PAUSE_MAX_MS);
+        let pause_ms = rng::fork("ring-fork-pause").random_range(0..=PAUSE_MAX_MS);
         time::sleep(Duration::from_millis(pause_ms)).await;
         if self.view().ring().number() != number {
             return;
         }
         let next = RingRecord { number: number.next(), ..view.ring().record().clone() };
         if let Err(error) = self.decide_with(next, None, self.may_begin_anew()).await {
-            tracing::debug!(%error, "cannot replace the tied rings: trying again");
+            tracing::debug!(%error, "cannot replace the forked rings: trying again");
         }
     }
 
@@ -76,7 +88,7 @@ fn in_turn_after(own: &str, mut names: Vec<Arc<str>>) -> Vec<Arc<str>> {
 }
 
 /// True if `record` and `catalog` have the number of `own`, and were decided in another vote.
-fn are_tied(own: &Ring, record: &RingRecord, catalog: &Catalog) -> bool {
+fn is_fork(own: &Ring, record: &RingRecord, catalog: &Catalog) -> bool {
     let is_decided = catalog.is_recorded() || own.catalog().is_recorded();
     let differs = record != own.record() || is_decided && catalog != own.catalog();
     // Rings with other partitions are of different clusters, and cannot replace each other.
@@ -107,12 +119,12 @@ mod tests {
     }
 
     #[test]
-    fn only_different_rings_of_one_number_and_cluster_are_tied() {
+    fn only_different_rings_of_one_number_and_cluster_are_a_fork() {
         let (own, none) = (ring(&["a", "b"], 16), Catalog::default());
         let other = ring(&["a", "c"], 16).record().clone();
-        assert!(are_tied(&own, &other, &none));
-        assert!(!are_tied(&own, own.record(), &none));
-        assert!(!are_tied(&own, ring(&["a", "c"], 32).record(), &none));
-        assert!(!are_tied(&own, &RingRecord { number: other.number.next(), ..other }, &none));
+        assert!(is_fork(&own, &other, &none));
+        assert!(!is_fork(&own, own.record(), &none));
+        assert!(!is_fork(&own, ring(&["a", "c"], 32).record(), &none));
+        assert!(!is_fork(&own, &RingRecord { number: other.number.next(), ..other }, &none));
     }
 }
