@@ -386,6 +386,7 @@ const RINGS: &[Bug] = &[
         "an older copy takes a replica back while its receiver takes it",
     ),
     ("forked-rings-stay", "after a disaster, two different rings with one number stay in use"),
+    ("links-go-by-index", "after a disaster, requests go to the member that had the index before"),
     ("hand-off-gives-up", "acked writes are quarantined because their replicas are away for 5 s"),
     ("hand-off-is-not-synced", "the data of an old folder is acked before it is synced"),
     ("hand-off-takes-itself-for-the-holder", "an old folder never finds a replica's new holder"),

@@ -97,7 +97,8 @@ pub struct Member {
     pub vnodes: u32,
 }
 
-/// Index of a member in [`Ring::members`]. It stays the same in all rings of a cluster.
+/// Index of a member in [`Ring::members`]. It stays the same in all rings of a cluster, unless
+/// a disaster has made the cluster forget that the member joined.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct NodeIndex(pub u16);
 

@@ -129,7 +129,7 @@ impl View {
 
     /// The connected storage nodes in the datacenter of `node`.
     fn storage_peers_near(&self, node: NodeIndex) -> impl Iterator<Item = &Peer> {
-        let datacenter = &self.ring.member(node).datacenter;
+        let datacenter = &self.member(node).datacenter;
         let members = self.ring.members().iter().zip(&self.links);
         let alike =
             members.filter(move |(other, _)| other.vnodes > 0 && other.datacenter == *datacenter);

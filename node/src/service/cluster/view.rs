@@ -21,7 +21,8 @@ pub struct View {
     pub(super) me: Option<NodeIndex>,
     /// Datacenter of this node; `None`: it never had replicas.
     pub(super) datacenter: Option<DatacenterId>,
-    /// Connections and health, by the index of the member.
+    /// Connections and health, by the index of the member. After a disaster, a ring may replace one
+    /// with more members. Their links stay at the end, for the work that is under way.
     pub(super) links: Vec<Arc<Link>>,
     /// For each home replica of each partition, the node that held it last. Empty if the ring is
     /// closed: then each replica is where it should be.
@@ -30,12 +31,26 @@ pub struct View {
 
 /// How to reach a member, and whether it is up.
 pub(super) struct Link {
+    /// The member, as the first ring with it described it.
+    member: Member,
     /// `None` for this node itself.
     pub(super) peer: Option<Peer>,
     pub(super) health: AtomicU8,
     /// By the [kind](super::CallKind) of call.
     pub(super) latencies: [Mutex<Latency>; 2],
     windows: KeyWindows,
+}
+
+impl Link {
+    fn new(member: &Member, peer: Option<Peer>) -> Arc<Self> {
+        Arc::new(Self {
+            member: member.clone(),
+            peer,
+            health: AtomicU8::new(Health::Unknown as u8),
+            latencies: Default::default(),
+            windows: KeyWindows::default(),
+        })
+    }
 }
 
 /// The home replicas of a partition, each with the node that is believed to hold it.
@@ -75,18 +90,15 @@ impl View {
         before: Option<&View>,
     ) -> Self {
         let link = |(at, member): (usize, &Member)| {
-            if let Some(link) = before.and_then(|before| before.links.get(at)) {
+            if let Some(link) = before.and_then(|before| before.link_for(member, at)) {
                 return link.clone();
             }
-            let peer = (member.name != name).then(|| connect(&member.name));
-            Arc::new(Link {
-                peer,
-                health: AtomicU8::new(Health::Unknown as u8),
-                latencies: Default::default(),
-                windows: KeyWindows::default(),
-            })
+            Link::new(member, (member.name != name).then(|| connect(&member.name)))
         };
-        let links = ring.members().iter().enumerate().map(link).collect();
+        let mut links: Vec<Arc<Link>> = ring.members().iter().enumerate().map(link).collect();
+        if let Some(before) = before {
+            links.extend(before.links.iter().skip(links.len()).cloned());
+        }
         let holders = first_holders(&ring, before);
         let me = ring.index_of(name);
         // As for zones, a node's file counts only until it holds data.
@@ -94,6 +106,27 @@ impl View {
         let datacenter = listed.map_or(datacenter, |member| &member.datacenter);
         let datacenter = ring.record().datacenter(datacenter);
         Self { me, datacenter, ring, links, holders }
+    }
+
+    /// The link that serves `member`, which has the index `at` in the next ring. It goes by the
+    /// name: after a disaster, that index may have been another member's.
+    fn link_for(&self, member: &Member, at: usize) -> Option<&Arc<Link>> {
+        if mutant("links-go-by-index") {
+            return self.links.get(at);
+        }
+        self.ring.index_of(&member.name).map(|node| &self.links[usize::from(node.0)])
+    }
+
+    /// The member with this index, which may be from an earlier ring.
+    pub(super) fn member(&self, node: NodeIndex) -> &Member {
+        let at = usize::from(node.0);
+        self.ring.members().get(at).unwrap_or_else(|| &self.links[at].member)
+    }
+
+    /// True if the member `node` has the same index in `next`. Only a disaster can change that.
+    pub(crate) fn keeps_index(&self, node: NodeIndex, next: &Ring) -> bool {
+        let member = self.ring.members().get(usize::from(node.0));
+        member.is_some_and(|member| next.index_of(&member.name) == Some(node))
     }
 
     /// The ring.
@@ -123,13 +156,13 @@ impl View {
 
     /// The datacenter of a member; `None`: it is this node's.
     pub fn far_datacenter(&self, node: NodeIndex) -> Option<DatacenterId> {
-        let datacenter = self.ring.record().datacenter(&self.ring.member(node).datacenter);
+        let datacenter = self.ring.record().datacenter(&self.member(node).datacenter);
         datacenter.filter(|_| datacenter != self.datacenter)
     }
 
     /// True if the member is in another datacenter.
     pub fn is_far(&self, node: NodeIndex) -> bool {
-        self.ring.record().datacenter(&self.ring.member(node).datacenter) != self.datacenter
+        self.ring.record().datacenter(&self.member(node).datacenter) != self.datacenter
     }
 
     /// True if other datacenters have replicas too.
@@ -250,7 +283,7 @@ impl View {
 
     /// Name of a member.
     pub fn name(&self, node: NodeIndex) -> &str {
-        &self.ring.member(node).name
+        &self.member(node).name
     }
 
     /// The storage nodes: the members that may have data or hints. Some may have no partition.
@@ -344,6 +377,40 @@ mod tests {
 
     fn member(name: &str) -> Member {
         Member { name: name.into(), zone: name.into(), datacenter: String::new(), vnodes: 1 }
+    }
+
+    fn ring_of(names: &[&str]) -> Ring {
+        Ring::build(&Vec::from_iter(names.iter().map(|name| member(name))), 16, 1).unwrap()
+    }
+
+    /// A view of the members a, b and c, without connections.
+    fn view_of_three() -> View {
+        let ring = ring_of(&["a", "b", "c"]);
+        let links = ring.members().iter().map(|member| Link::new(member, None)).collect();
+        View { me: None, datacenter: None, ring, links, holders: Vec::new() }
+    }
+
+    #[test]
+    fn a_member_keeps_its_link_when_a_ring_gives_it_another_index() {
+        let connect: Connect = Box::new(|name| unreachable!("{name} has a link"));
+        let before = view_of_three();
+        let after = View::new(("d", ""), &connect, ring_of(&["a", "c", "d"]), Some(&before));
+        assert!(Arc::ptr_eq(&after.links[0], &before.links[0]));
+        assert!(Arc::ptr_eq(&after.links[1], &before.links[2]));
+        assert_eq!(after.links[2].member.name, "d");
+        let kept = [0, 1, 2].map(|at| before.keeps_index(NodeIndex(at), after.ring()));
+        assert_eq!(kept, [true, false, false]);
+    }
+
+    #[test]
+    fn an_index_outlasts_a_ring_with_fewer_members() {
+        let connect: Connect = Box::new(|name| unreachable!("{name} has a link"));
+        let before = view_of_three();
+        before.links[2].health.store(Health::Up as u8, Ordering::Release);
+        let after = View::new(("a", ""), &connect, ring_of(&["a", "b"]), Some(&before));
+        assert_eq!(after.name(NodeIndex(2)), "c");
+        assert!(after.is_up(NodeIndex(2)) && !after.is_far(NodeIndex(2)));
+        assert_eq!(after.owners(), [NodeIndex(0), NodeIndex(1)]);
     }
 
     /// A write whose home replica is away needs every other node, also the one that is getting that

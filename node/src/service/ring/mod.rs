@@ -164,11 +164,14 @@ impl RingKeeper {
             self.given_up.notify_one();
             return Ok(());
         }
+        // A hand-over names the other node by its index, so it cannot outlast that.
+        let view = self.cluster.view();
+        let is_lost = |node: NodeIndex| gone.contains(&node) || !view.keeps_index(node, &ring);
         let learn = |partition: u32, holding: &mut Holding| {
             if is_gone && !mutant("removed-node-keeps-its-data") {
                 holding.void();
             }
-            let is_doubtful = holding.forget(|node| gone.contains(&node));
+            let is_doubtful = holding.forget(is_lost);
             holding.learn(wanted(&ring, me, partition));
             is_doubtful
         };
