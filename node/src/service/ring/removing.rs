@@ -15,8 +15,10 @@ use crate::domain::knob;
 use crate::domain::recovery::Duty;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::handover::Role;
+use crate::domain::ring::{NodeIndex, PartitionId};
 use crate::runtime::mutant;
 use crate::runtime::time::{self, Instant};
+use crate::service::cluster::View;
 use crate::service::replica::partitions::up_to;
 
 /// Bytes that are removed at a time.
@@ -27,6 +29,29 @@ const HAND_OFF_WITHIN: Duration = Duration::from_secs(5);
 
 /// Time between two looks at the space of keys that tombstone collection has removed.
 const RECLAIM_EVERY: Duration = Duration::from_secs(30);
+
+/// The time in which an older copy tries to hand a batch of partitions off.
+struct Patience {
+    deadline: Instant,
+    /// The storage nodes that were away when it began.
+    away: Vec<NodeIndex>,
+}
+
+impl Patience {
+    fn begin(view: &View) -> Self {
+        let mut away = view.owners();
+        away.retain(|node| !view.is_live(*node));
+        Self { deadline: time::now() + HAND_OFF_WITHIN, away }
+    }
+
+    /// True if all nodes that may hold `partition` were live at the beginning, and are now.
+    fn has_reached_all(&self, view: &View, partition: PartitionId) -> bool {
+        let homes = view.homes(partition);
+        let mut nodes =
+            homes.iter().flat_map(|home| view.ring().candidates(partition, home.replica));
+        nodes.all(|node| view.is_live(node) && !self.away.contains(&node))
+    }
+}
 
 impl Mover {
     /// Frees the space of removed keys. That rewrites all tables, so a node that takes writes waits
@@ -106,7 +131,7 @@ impl Mover {
         if !engine.drop_written_since().await {
             return Ok(());
         }
-        let (deadline, damages) = (time::now() + HAND_OFF_WITHIN, engine.damages());
+        let (patience, damages) = (Patience::begin(&view), engine.damages());
         let mut removed = Vec::new();
         for partition in partitions {
             event::PartitionRemoval { partition: *partition }.note();
@@ -114,7 +139,7 @@ impl Mover {
             let may_discard = replica.state_of(*partition).may(Duty::Discard);
             engine.unverify(range, false).await?;
             if !may_discard {
-                if !self.hand_off(*partition, deadline).await? {
+                if !self.hand_off(*partition, &patience).await? {
                     continue;
                 }
                 event::PartitionHandedOff { partition: *partition }.note();
@@ -157,8 +182,8 @@ impl Mover {
     /// Offers all data of `partition` to its home replicas. False if it must stay for another try.
     ///
     /// If this node is to receive the partition, the others may wait for it to clear the place. So
-    /// what they have not taken by `deadline` goes to the quarantine then.
-    async fn hand_off(&self, partition: u32, deadline: Instant) -> Result<bool, Refusal> {
+    /// what they have not taken in time goes to the quarantine then, unless one of them was away.
+    async fn hand_off(&self, partition: u32, patience: &Patience) -> Result<bool, Refusal> {
         let engine = self.keeper.replica.engine();
         let range = range_of(self.keeper.view().ring(), partition);
         let mut from = Bound::Included(Key::lowest(range.first));
@@ -167,11 +192,13 @@ impl Mover {
                 engine.scan(from, up_to(range.last), knob::PAGE_BYTES.or(REMOVE_BYTES)).await?;
             let Some((last, _)) = page.last() else { return Ok(true) };
             from = Bound::Excluded(last.clone());
-            if self.keeper.anti_entropy.hand_off(partition, &page, deadline).await {
+            if self.keeper.anti_entropy.hand_off(partition, &page, patience.deadline).await {
                 continue;
             }
             let view = self.keeper.view();
-            if wanted(view.ring(), view.me(), partition).is_none() && !mutant("hand-off-gives-up") {
+            let may_block_others = wanted(view.ring(), view.me(), partition).is_some()
+                && patience.has_reached_all(&view, PartitionId(partition));
+            if !may_block_others && !mutant("hand-off-gives-up") {
                 return Ok(false);
             }
             let kept = engine.quarantine(page).await;
