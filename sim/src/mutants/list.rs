@@ -330,7 +330,7 @@ const RINGS: &[Bug] = &[
     ("hint-ends-at-a-provisional-copy", "a hint goes only to a copy that a change of N may drop"),
     ("hint-ends-at-a-retired-replica", "a copy that a lower N has given up acks a hint"),
     ("older-ring-acks-a-hint", "a copy acks a hint before it hears that a lower N gave it up"),
-    ("missed-vote-is-no-evidence", "a lone founder on an empty disk keeps replicas that move"),
+    ("missed-vote-is-no-evidence", "a node on an empty disk keeps replicas that have moved"),
     ("new-address-waits-for-the-old-one", "an attempt to connect goes on at an outdated address"),
     ("proxy-forgets-its-address", "a proxy needs DNS to restart"),
     (

@@ -200,8 +200,8 @@ impl RingKeeper {
             }
         }
         let claimed = (0..).zip(holdings.clone());
-        let outdated =
-            Outdated::find(engine, (&ring, me), claimed, self.may_ring_be_late(&acceptor)).await?;
+        let may_be_late = self.may_ring_be_late(&ring, &acceptor);
+        let outdated = Outdated::find(engine, (&ring, me), claimed, may_be_late).await?;
         for (partition, holding) in (0..).zip(&mut holdings) {
             outdated.apply(partition, holding);
         }

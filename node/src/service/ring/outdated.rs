@@ -103,15 +103,19 @@ impl RingKeeper {
         self.is_ring_confirmed.load(Ordering::Acquire)
     }
 
-    /// True if a new ring may be from before the recovery of this directory began.
-    pub(super) fn may_ring_be_late(&self, acceptor: &Acceptor) -> bool {
+    /// True if the ring `next` may be from before the recovery of this directory began.
+    pub(super) fn may_ring_be_late(&self, next: &Ring, acceptor: &Acceptor) -> bool {
         // Founders on empty disks may have ended their recovery before they heard any other node.
         let view = self.view();
         if acceptor.rules_out_successor(view.ring().record(), view.me()) {
             return true;
         }
-        self.replica.engine().directory() != DirectoryState::Current
-            && !self.is_ring_confirmed.load(Ordering::Acquire)
+        // The member that confirmed the present ring may have missed `next` too. So only this
+        // node's own vote shows that it is new.
+        let has_voted =
+            acceptor.accepted() == Some(next.record()) || mutant("missed-vote-is-no-evidence");
+        let is_new = has_voted && self.is_ring_confirmed.load(Ordering::Acquire);
+        self.replica.engine().directory() != DirectoryState::Current && !is_new
     }
 
     /// [`change`](Self::change) that ends no hand-over with serving an outdated replica. The other
