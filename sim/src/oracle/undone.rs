@@ -310,8 +310,27 @@ impl<'a> Copies<'a> {
         }
         let is_newer_than_the_disk = may_come_late
             || fault.start_ns <= self.synced_ns(op, node)
-            || evidence.may_have_moved_to(node, op.key, fault.start_ns, fault.end_ns);
+            || evidence.may_have_moved_to(node, op.key, fault.start_ns, fault.end_ns)
+            || self.lower_n_needs_a_late_copy(op, node, fault.start_ns);
         is_newer_than_the_disk.then(|| loss(fault.end_ns, "data-lost"))
+    }
+
+    /// True if N falls after `op` and after an image of `node` at `image_ns`, which may lack the
+    /// write. The nodes that acked may then give their copies up for one that the image undoes.
+    fn lower_n_needs_a_late_copy(&self, op: &Operation, node: NodeNo, image_ns: u64) -> bool {
+        let rings = &self.evidence.rings;
+        let replicas = |ring: &Ring| ring.holders[op.key.0 as usize].len();
+        let lowers_later = |pair: &[Ring]| {
+            let first = rings.taken.iter().find(|taken| taken.number == pair[1].number);
+            replicas(&pair[1]) < replicas(&pair[0])
+                && first.is_some_and(|taken| taken.at_ns >= image_ns.max(op.start_ns))
+        };
+        let writes = self.evidence.data.spread.get(&op.key).into_iter().flatten();
+        let own = writes.filter(|write| (op.start_ns..=op.end_ns).contains(&write.minted_ns));
+        let is_in_image =
+            |(at, ns): &(NodeNo, u64)| *at == node && ns + SYNCED_WITHIN_NS < image_ns;
+        rings.seen.windows(2).any(lowers_later)
+            && !own.flat_map(|write| &write.stored).any(is_in_image)
     }
 
     /// The loss of an unsynced copy of `op` by `fault`.

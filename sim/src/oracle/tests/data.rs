@@ -443,6 +443,34 @@ fn a_lower_replication_factor_leaves_fewer_copies_to_lose() {
 }
 
 #[test]
+fn a_lower_replication_factor_may_keep_only_a_copy_that_an_image_lacks() {
+    for (homes, stored_ms, lowered_ms, expected) in [
+        (&[3][..], Some(1_600), 2_000, "data-lost"),
+        (&[3], None, 2_000, "data-lost"),
+        (&[3], Some(400), 2_000, "violation"),
+        (&[3], None, 1_400, "violation"),
+        (&[3, 1], Some(1_600), 2_000, "violation"),
+        (&[3, 1, 2], Some(1_600), 2_000, "violation"),
+    ] {
+        let mut run = observed("a: put 1 @100-110 => acked \n z: final @9000-9010 => none");
+        run.kept = missed(&[]).kept.clone();
+        run.disturbances = vec![during(1_500, 3_000, Effect::RolledBack.on(node(3)))];
+        run.rules.n_changes = true;
+        for (number, homes) in [(1, &[3, 1, 2][..]), (2, homes)] {
+            let holders = vec![homes.iter().map(|home| vec![NodeNo(*home)]).collect(); 2];
+            let owners = [1, 2, 3].map(NodeNo).to_vec();
+            run.rings.seen.push(Ring { number, is_closed: true, owners, holders });
+        }
+        run.rings.taken =
+            vec![RingTaken { node: NodeNo(1), number: 2, digest: 0, at_ns: lowered_ms * MS }];
+        let stored = Vec::from_iter(stored_ms.map(|ms| (NodeNo(3), ms * MS)));
+        let write = Spread { minted_ns: 102 * MS, stamp_ns: None, stored };
+        run.data.spread.insert(KeyIndex(0), vec![write]);
+        assert_eq!(verdict(&run, "lost-write"), expected, "{homes:?} {stored_ms:?} {lowered_ms}");
+    }
+}
+
+#[test]
 fn a_disk_image_holds_a_replica_again_only_if_it_predates_the_hand_over() {
     for (image_ms, expected) in [(90, "older-image"), (110, "violation")] {
         let mut run = observed("");
