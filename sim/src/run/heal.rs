@@ -21,6 +21,7 @@ use super::budget;
 use super::client::Session;
 use super::cluster::Cluster;
 use super::collection::Deadline;
+use super::core::sleep_until;
 use super::nodes::Abilities;
 use super::recorder::Recorder;
 use super::ring::Changes;
@@ -123,7 +124,7 @@ async fn mend(
     }
     // A write of the load that arrived after the copies were taken would look like a loss.
     let stragglers_ns = budget::straggler_ms(plan).max(budget::RECOVERED_MS) * 1_000_000;
-    time::sleep_until(time::Instant::from_nanos(since_ns + stragglers_ns)).await;
+    sleep_until(since_ns + stragglers_ns).await;
     if abilities.gossips {
         healed.views = settled_views(plan, cluster).await?;
     }

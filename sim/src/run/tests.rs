@@ -279,6 +279,17 @@ fn a_store_without_bugs_passes_under_all_faults() {
 }
 
 #[test]
+fn the_final_reads_wait_until_the_nodes_must_have_recovered() {
+    let (plan, store) = (canonical_plan(), OneMap { bug: Bug::None, map: Arc::default() });
+    let ended = run_nodes(&plan.clone().into(), Keeping::Nothing, Arc::new(store));
+    let evidence = ended.record().evidence;
+    let read = evidence.finals[0].read;
+    let read = evidence.history.ops.iter().find(|op| op.id == read).unwrap();
+    let earliest_ms = plan.length.faults_ms + super::budget::RECOVERED_MS;
+    assert!(read.start_ns >= earliest_ms * 1_000_000, "it began at {} ns", read.start_ns);
+}
+
+#[test]
 fn a_store_that_loses_writes_is_found_unsafe() {
     let report = run(&busy_plan(), Bug::LosesWrites(20));
     assert_eq!(report.verdict, Verdict::Safety, "{}", report.explanation);
