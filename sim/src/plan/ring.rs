@@ -12,7 +12,7 @@ use super::{At, Fault, Level, Operation, Plan};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RingChange {
-    /// When it is asked for, at the earliest.
+    /// It is asked for a second before this time, at the earliest.
     pub at_ms: u64,
     /// The nodes that are asked. Each of them is asked by an operator of its own at the same time.
     pub asked: Vec<NodeNo>,
