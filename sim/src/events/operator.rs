@@ -25,6 +25,7 @@ starling_events::events! {
     RingRejoin { node: NodeNo } "lets n{node} join again";
     RingReplace { ring: u64 } "has replaced a node";
     RingRescue { ring: u64, is_closed: bool } "looks for a ring that needs a rescue";
+    RingSpareAdded { node: NodeNo } "lets n{node} join too, as a refusal advises";
     RingWeight { ring: u64 } "has changed the weight of a node";
     RingZone { ring: u64 } "has changed the zone of a node";
     SecretRotationStep { edit: u64 } "takes a step of a secret rotation";

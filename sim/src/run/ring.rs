@@ -429,6 +429,12 @@ async fn insist(
                 if needs_another_node(&change, &why) || needs_a_voter(&change, &why, &voters) {
                     possible_ns = starling_world::now();
                 }
+                if why.remedy == Some(Remedy::Join)
+                    && let Some(spare) = idle_spare(&cluster.plan, &change)
+                {
+                    trace::add(events::RingSpareAdded { node: spare }.pack());
+                    change.join.push(spare);
+                }
                 lock(state).heard = format!("{address} said: {why}");
             }
         }
@@ -450,6 +456,19 @@ async fn insist(
         time::sleep(PAUSE).await;
     }
     unreachable!("a plan has nodes")
+}
+
+/// A spare node that the plan never uses, if `change` takes out nodes whose faults do not end. In
+/// any other change, the operator can wait.
+fn idle_spare(plan: &Plan, change: &RingChange) -> Option<NodeNo> {
+    if !change.leaving().eq(&plan.lasting_faults()?) {
+        return None;
+    }
+    let joins = |node: &NodeNo| plan.changes.iter().chain([change]).any(|c| c.join.contains(node));
+    plan.node_numbers().into_iter().find(|node| {
+        let wanted = &plan.nodes[node.index()];
+        wanted.spare && !wanted.proxy && !joins(node)
+    })
 }
 
 /// True if `refusal` rightly asks for another node: an open ring may need one for each lost one.

@@ -185,7 +185,7 @@ pub(super) fn dead_node_in_open_change(plan: &mut Scenario, rng: &mut Die) {
         return;
     }
     plan.changes.clear();
-    let (mut removal, owners) = begin(plan, rng, 3_000, FAULTS_MS / 3);
+    let (removal, owners) = begin(plan, rng, 3_000, FAULTS_MS / 3);
     let (at_ms, mut node) = (removal.at_ms, rng.pick(&owners));
     let from_ms = at_ms - rng.within(200, 1_500);
     for at_ms in from_ms..from_ms + rng.within(1, 3) {
@@ -194,11 +194,9 @@ pub(super) fn dead_node_in_open_change(plan: &mut Scenario, rng: &mut Die) {
     }
     if rng.chance(60) {
         node = plan.changes[0].join[0];
-    } else if plan.changes.len() == 3 {
-        // Each other node may hold a replica of some partition already. The refusal then advises
-        // to start a new node and add `--join`.
-        removal.join.push(spare_beside(plan, rng, node));
     }
+    // The operator lets it join if a refusal advises that.
+    spare_beside(plan, rng, node);
     add_with_successors(plan, rng, RingChange { remove: vec![node], ..removal }, &owners);
     plan.add_fault(At::Ms(at_ms), FAULTS_MS, FaultKind::Away { node });
 }
@@ -209,12 +207,10 @@ pub(super) fn full_node_leaves(plan: &mut Scenario, rng: &mut Die) {
         return;
     }
     plan.changes.retain(|change| change.join.is_empty() && change.leave.is_empty());
-    let (mut change, owners) = begin(plan, rng, 2_000, 12_000);
+    let (change, owners) = begin(plan, rng, 2_000, 12_000);
     let (node, at_ms) = (rng.pick(&owners), rng.within(500, change.at_ms));
-    // In a small cluster with an open change, the refusal advises `--join` too.
-    if !plan.changes.is_empty() && owners.len() as u32 <= 2 * plan.settings.replicas {
-        change.join.push(spare_beside(plan, rng, node));
-    }
+    // The operator lets it join if a refusal advises that.
+    spare_beside(plan, rng, node);
     add_with_successors(plan, rng, RingChange { leave: vec![node], ..change }, &owners);
     // The log notices a full disk when it needs another segment.
     plan.settings.segment_bytes = rng.pick(&[4 << 10, plan.settings.segment_bytes]);

@@ -41,6 +41,9 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
             operator::FinalOwner { node, placement: (zone, vnodes) } => {
                 operator.final_ring.insert(node, Placement { zone, vnodes });
             },
+            operator::RingSpareAdded { node } => {
+                operator.wanted_ring.insert(node, configured(plan, node));
+            },
             operator::FinalVoter { node } => operator.final_voters.extend([node]),
             node::LogStalled | node::LogRecovered => {
                 let node = NodeNo(event.process.machine.number());
@@ -63,15 +66,18 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
     }
 }
 
-/// The storage nodes after all changes. A node joins with the weight and zone of its own file.
+/// A node joins with the weight and zone of its own file.
+fn configured(plan: &Scenario, node: NodeNo) -> Placement {
+    Placement { vnodes: plan.settings.vnodes, zone: plan.nodes[node.index()].zone }
+}
+
+/// The storage nodes after all changes of the plan.
 pub(in crate::run) fn wanted_ring(plan: &Scenario) -> BTreeMap<NodeNo, Placement> {
-    let configured = |node: &NodeNo| {
-        (*node, Placement { vnodes: plan.settings.vnodes, zone: plan.nodes[node.index()].zone })
-    };
-    let mut ring: BTreeMap<_, _> = plan.owners().iter().map(configured).collect();
+    let placed = |node: &NodeNo| (*node, configured(plan, *node));
+    let mut ring: BTreeMap<_, _> = plan.owners().iter().map(placed).collect();
     for change in &plan.changes {
         ring.retain(|node, _| !change.leaving().any(|leaving| leaving == node));
-        ring.extend(change.join.iter().map(configured));
+        ring.extend(change.join.iter().map(placed));
         for option in plan.extras.options_of(change) {
             ring.entry(option.node).and_modify(|placement| match option.what {
                 Adjustment::Weight(vnodes) => placement.vnodes = vnodes,
