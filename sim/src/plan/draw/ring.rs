@@ -186,8 +186,8 @@ pub(super) fn dead_node_in_open_change(plan: &mut Scenario, rng: &mut Die) {
     }
     plan.changes.clear();
     let (removal, owners) = begin(plan, rng, 3_000, FAULTS_MS / 3);
-    let (at_ms, mut node) = (removal.at_ms, rng.pick(&owners));
-    let from_ms = at_ms - rng.within(200, 1_500);
+    let (dead_ms, mut node) = (removal.earliest_ms(), rng.pick(&owners));
+    let from_ms = removal.at_ms - rng.within(200, 1_500);
     for at_ms in from_ms..from_ms + rng.within(1, 3) {
         let join = vec![spare_beside(plan, rng, node)];
         add(plan, RingChange { at_ms, join, ..removal.clone() });
@@ -198,7 +198,7 @@ pub(super) fn dead_node_in_open_change(plan: &mut Scenario, rng: &mut Die) {
     // The operator lets it join if a refusal advises that.
     spare_beside(plan, rng, node);
     add_with_successors(plan, rng, RingChange { remove: vec![node], ..removal }, &owners);
-    plan.add_fault(At::Ms(at_ms), FAULTS_MS, FaultKind::Away { node });
+    plan.add_fault(At::Ms(dead_ms), FAULTS_MS, FaultKind::Away { node });
 }
 
 /// An owner leaves while its disk stays full.
