@@ -166,6 +166,21 @@ fn the_corpus_checks_guards_both_ways() {
 
 #[cfg(madsim)]
 #[test]
+fn advice_to_join_is_no_excuse_for_a_ring_that_stays_open() {
+    let folder = tempfile::tempdir().unwrap();
+    let plan = include_str!("../../seeds/operator-lets-a-spare-node-join.json");
+    let mut plan: serde_json::Value = serde_json::from_str(plan).unwrap();
+    let spare = plan["nodes"].as_array_mut().unwrap().pop().unwrap();
+    assert_eq!(spare["spare"], true);
+    std::fs::write(folder.path().join("plan.json"), plan.to_string()).unwrap();
+    let output = sim(&["replay", "plan.json"]).current_dir(&folder).output().unwrap();
+    let told = text(&output);
+    assert_eq!(output.status.code(), Some(2), "{told}");
+    assert!(told.contains("dead end") && told.contains("no idle spare node"), "{told}");
+}
+
+#[cfg(madsim)]
+#[test]
 fn a_known_failure_must_fail_as_it_says_and_excuses_no_other_run() {
     let folder = tempfile::tempdir().unwrap();
     let write = |name: &str, plan: &str| std::fs::write(folder.path().join(name), plan).unwrap();

@@ -84,6 +84,17 @@ impl Plan {
         self.faults.iter().map(node_of).collect()
     }
 
+    /// The spare nodes that no change and no fault names. They may join without a change to what
+    /// the plan can lose.
+    #[cfg(madsim)]
+    pub(crate) fn idle_spares(&self) -> Vec<NodeNo> {
+        let mut idle = self.node_numbers();
+        idle.retain(|node| self.nodes[node.index()].spare && !self.nodes[node.index()].proxy);
+        idle.retain(|node| !self.changes.iter().any(|change| change.join.contains(node)));
+        idle.retain(|node| !self.faults.iter().any(|fault| fault.what.nodes().contains(node)));
+        idle
+    }
+
     /// True if the default R and W are both `quorum`.
     pub(super) fn has_quorums(&self) -> bool {
         [self.settings.read_quorum, self.settings.write_quorum] == [Level::Quorum; 2]

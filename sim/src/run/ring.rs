@@ -3,6 +3,7 @@
 mod progress;
 mod recovery;
 mod refusal;
+mod wish;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -20,11 +21,12 @@ use crate::events;
 use crate::history::{Disturbance, Effect, Ring};
 use crate::machine::NodeNo;
 use crate::observed::operator::Placement;
-use crate::plan::extras::{Adjustment, ChangeOption};
+use crate::plan::extras::Adjustment;
 use crate::plan::{Plan, RingChange, Scenario};
 
+use self::refusal::Code;
 pub(super) use self::refusal::Refusal;
-use self::refusal::{Code, Remedy};
+use self::wish::Wish;
 use super::cluster::{Cluster, Death};
 use super::core::sleep_until;
 use super::encryption::{Caller, client};
@@ -426,14 +428,8 @@ async fn insist(
                 refused_up += u32::from(why.has(Code::NodeUp));
                 let closed = lock(state).seen.values().rfind(|ring| ring.is_closed).cloned();
                 let voters = closed.map_or_else(|| cluster.plan.owners(), |ring| ring.owners);
-                if needs_another_node(&change, &why) || needs_a_voter(&change, &why, &voters) {
+                if why.lacks_spare || needs_a_voter(&change, &why, &voters) {
                     possible_ns = starling_world::now();
-                }
-                if why.remedy == Some(Remedy::Join)
-                    && let Some(spare) = idle_spare(&cluster.plan, &change)
-                {
-                    trace::add(events::RingSpareAdded { node: spare }.pack());
-                    change.join.push(spare);
                 }
                 lock(state).heard = format!("{address} said: {why}");
             }
@@ -456,24 +452,6 @@ async fn insist(
         time::sleep(PAUSE).await;
     }
     unreachable!("a plan has nodes")
-}
-
-/// A spare node that the plan never uses, if `change` takes out nodes whose faults do not end. In
-/// any other change, the operator can wait.
-fn idle_spare(plan: &Plan, change: &RingChange) -> Option<NodeNo> {
-    if !change.leaving().eq(&plan.lasting_faults()?) {
-        return None;
-    }
-    let joins = |node: &NodeNo| plan.changes.iter().chain([change]).any(|c| c.join.contains(node));
-    plan.node_numbers().into_iter().find(|node| {
-        let wanted = &plan.nodes[node.index()];
-        wanted.spare && !wanted.proxy && !joins(node)
-    })
-}
-
-/// True if `refusal` rightly asks for another node: an open ring may need one for each lost one.
-fn needs_another_node(change: &RingChange, refusal: &Refusal) -> bool {
-    change.join.len() < change.lost.len() && refusal.remedy == Some(Remedy::Join)
 }
 
 /// True if `refusal` rightly asks for one of the `voters`, the nodes of the last closed ring.
@@ -522,11 +500,8 @@ async fn attempt(
     }
     // This operator stays until the ring is closed: a node may die while it leaves.
     let stays = plan.lasting_faults().is_some_and(|faulty| change.remove == faulty);
-    let advised = match stays {
-        true => advice(&mut client, copies).await?,
-        false => Vec::new(),
-    };
-    if is_made && advised.is_empty() {
+    let hindrance = if stays { hindrance(&mut client, copies).await } else { None };
+    if is_made && hindrance.is_none() {
         if stays && present["open"] != false {
             return Err(Refusal::because("its ring is open"));
         }
@@ -540,20 +515,17 @@ async fn attempt(
     if is_autojoin(plan, change) {
         return Err(Refusal::because("a node with autojoin_s has not joined"));
     }
-    let has_full_disk = plan.lasting_faults().is_some_and(|faulty| change.leave == faulty);
-    if has_full_disk && !change.join.is_empty() {
-        heed_refusal(&mut client, &change.leave).await?;
+    let mut wish = Wish::new(plan, change, &members(&present));
+    if is_made {
+        wish = wish.only_remedies();
     }
-    let mut wish = if is_made { json!({"fewer_zones": true}) } else { wish(change, &options) };
-    if !advised.is_empty() && wish["replace"].is_null() {
-        wish["remove"] = advised.into();
+    if let Some(refusal) = hindrance {
+        wish.follow(&refusal)?;
         trace::add(events::RingAdviceFollowed.pack());
     }
-    let plan = ask(&mut client, post("/v1/cluster/plan", &wish)).await?;
+    let plan = wish.plan(&mut client).await?;
     destroy(cluster, &change.lost)?;
-    wish["after"] = plan["after"].clone();
-    wish["digest"] = plan["digest"].clone();
-    let made = ask(&mut client, post("/v1/cluster/commit", &wish)).await?;
+    let made = wish.commit(&mut client, &plan).await?;
     if stays {
         return Err(Refusal::because("its ring is open"));
     }
@@ -583,32 +555,17 @@ fn destroy(cluster: &Cluster, lost: &[NodeNo]) -> Result<(), Refusal> {
 }
 
 /// Asks for a change that needs a closed ring, as an operator would who does not know that a node
-/// is dead. Returns the nodes that the refusal says to remove. If it says to wait, that is the
-/// error.
-async fn advice(client: &mut Caller, copies: u64) -> Result<Vec<String>, Refusal> {
+/// is dead. Returns the refusal, if an earlier change is its reason.
+async fn hindrance(client: &mut Caller, copies: u64) -> Option<Refusal> {
     let other = json!({"copies": if copies == 1 { 2 } else { copies - 1 }, "fewer_zones": true});
-    let Err(why) = ask(client, post("/v1/cluster/plan", &other)).await else {
-        return Ok(Vec::new());
-    };
-    match why.remedy {
-        Some(Remedy::Remove { nodes }) => Ok(nodes),
-        _ if why.has(Code::DataMoving) => Err(why),
-        _ => Ok(Vec::new()),
-    }
+    let refusal = ask(client, post("/v1/cluster/plan", &other)).await.err()?;
+    refusal.has(Code::DataMoving).then_some(refusal)
 }
 
-/// Asks whether `nodes` can leave without a new node. If the refusal only says to wait, that is the
-/// error.
-async fn heed_refusal(client: &mut Caller, nodes: &[NodeNo]) -> Result<(), Refusal> {
-    let alone = json!({"leave": nodes, "fewer_zones": true});
-    match ask(client, post("/v1/cluster/plan", &alone)).await {
-        Err(why) if why.remedy == Some(Remedy::Join) || why.has(Code::TooFewNodes) => {
-            trace::add(events::RingAdviceFollowed.pack())
-        }
-        Err(why) if why.remedy.is_none() && why.has(Code::DataMoving) => return Err(why),
-        Ok(_) | Err(_) => {}
-    }
-    Ok(())
+/// The nodes that `progress` lists.
+fn members(progress: &Value) -> Vec<NodeNo> {
+    let rows = progress["nodes"].as_array().into_iter().flatten();
+    rows.filter_map(|row| serde_json::from_value(row["name"].clone()).ok()).collect()
 }
 
 /// True if `node` is a storage node. Earlier releases list only those in `progress` that have a
@@ -633,33 +590,6 @@ fn post(path: &str, body: &Value) -> Request {
 fn is_autojoin(plan: &Scenario, change: &RingChange) -> bool {
     let is_same = !change.join.is_empty() && change.join == plan.extras.autojoining(plan);
     is_same && change.leaving().next().is_none() && change.copies.is_none()
-}
-
-/// The body of the request that plans `change`.
-fn wish(change: &RingChange, options: &[ChangeOption]) -> Value {
-    let mut wish = json!({"fewer_zones": true});
-    let mut replaced = Vec::new();
-    for ChangeOption { node, what, .. } in options {
-        let (field, value) = match what {
-            Adjustment::Weight(vnodes) => ("weight", json!(vnodes)),
-            Adjustment::Zone(zone) => ("zone", json!(format!("z{zone}"))),
-            Adjustment::Replace(new) => {
-                replaced.extend([node, new]);
-                ("replace", json!(new))
-            }
-        };
-        wish[field][node.to_string()] = value;
-    }
-    let RingChange { join, leave, remove, lost, .. } = change;
-    for (field, nodes) in [("join", join), ("leave", leave), ("remove", remove), ("lost", lost)] {
-        let others = nodes.iter().filter(|node| !replaced.contains(node));
-        wish[field] = others.map(NodeNo::to_string).collect();
-    }
-    if let Some(copies) = change.copies {
-        wish["copies"] = copies.into();
-        wish["datacenter"] = change.datacenter.map(|number| format!("d{number}")).into();
-    }
-    wish
 }
 
 async fn ask(client: &mut Caller, request: Request) -> Result<Value, Refusal> {
@@ -720,18 +650,5 @@ mod tests {
         assert!(needs_a_voter(change, refusal, &[NodeNo(1)]));
         assert!(!needs_a_voter(change, refusal, &[NodeNo(1), NodeNo(3)]));
         assert!(!needs_a_voter(change, &Refusal::because("it is busy"), &[NodeNo(1)]));
-    }
-
-    #[test]
-    fn one_new_node_for_each_lost_one_must_be_enough() {
-        let refusal = &Refusal::read(br#"{"detail":"","remedy":{"action":"join"}}"#);
-        let change = |joins| RingChange {
-            join: NodeNo::first(joins).collect(),
-            lost: vec![NodeNo(4), NodeNo(5)],
-            ..RingChange::default()
-        };
-        assert!(needs_another_node(&change(1), refusal));
-        assert!(!needs_another_node(&change(2), refusal));
-        assert!(!needs_another_node(&change(1), &Refusal::because("no node is free")));
     }
 }

@@ -1,6 +1,6 @@
 //! Reads the evidence about operators' commands and access.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use starling_world::trace::Trace;
 
@@ -23,6 +23,8 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
     }
     // Probes go one after the other, and so do `may-stop` requests.
     let (mut probe, mut may_stop) = (None, None);
+    // A commit that fails may still take effect, so these spare nodes may be in the ring.
+    let mut asked_spares = BTreeSet::new();
     for event in trace.events() {
         let end_ns = event.at_ns;
         let response = |node, back_ns| {
@@ -40,9 +42,18 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
             operator::ClientGlobal { op } => operator.global.extend([op]),
             operator::FinalOwner { node, placement: (zone, vnodes) } => {
                 operator.final_ring.insert(node, Placement { zone, vnodes });
+                if asked_spares.contains(&node) {
+                    operator.wanted_ring.insert(node, configured(plan, node));
+                }
             },
+            operator::RingSpareAsked { node } => asked_spares.extend([node]),
             operator::RingSpareAdded { node } => {
                 operator.wanted_ring.insert(node, configured(plan, node));
+            },
+            // The recovery ends with the ring of the plan.
+            operator::DisasterRecovered => {
+                asked_spares.clear();
+                operator.wanted_ring = wanted_ring(plan);
             },
             operator::FinalVoter { node } => operator.final_voters.extend([node]),
             node::LogStalled | node::LogRecovered => {
@@ -87,4 +98,39 @@ pub(in crate::run) fn wanted_ring(plan: &Scenario) -> BTreeMap<NodeNo, Placement
         }
     }
     ring
+}
+
+#[cfg(test)]
+mod tests {
+    use starling_world::{Config, trace};
+
+    use super::*;
+
+    #[test]
+    fn the_final_ring_has_an_idle_spare_only_as_its_commit_allows() {
+        let spare = NodeNo(6);
+        let asked = operator::RingSpareAsked { node: spare }.pack();
+        let added = operator::RingSpareAdded { node: spare }.pack();
+        let recovered = operator::DisasterRecovered { ring: 1, digest: 1 }.pack();
+        let in_ring = operator::FinalOwner { node: spare, placement: (1, 8) }.pack();
+        for (story, events, is_right) in [
+            ("it joins unasked", vec![in_ring], false),
+            ("a failed commit has no effect", vec![asked], true),
+            ("a failed commit takes effect", vec![asked, in_ring], true),
+            ("an acked commit has no effect", vec![asked, added], false),
+            ("an acked commit takes effect", vec![asked, added, in_ring], true),
+            ("a recovery takes it out", vec![asked, added, recovered], true),
+            ("a recovery leaves it in", vec![asked, added, recovered, in_ring], false),
+        ] {
+            let file = include_str!("../../../../seeds/operator-lets-a-spare-node-join.json");
+            let plan = Scenario::from_json(file).unwrap();
+            let config = Config { seed: 1, wall_start_ms: 0, keep_trace: trace::Keep::All };
+            let run =
+                starling_world::run(config, async { events.into_iter().for_each(trace::add) });
+            let mut observed = Observed::default();
+            read(&plan, &run.trace, &mut observed);
+            let (wanted, found) = (&observed.operator.wanted_ring, &observed.operator.final_ring);
+            assert_eq!(wanted.get(&spare) == found.get(&spare), is_right, "{story}");
+        }
+    }
 }

@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::Deserialize;
 
+use crate::machine::NodeNo;
+
 /// The codes of `node/docs/operations.md#refusals` that an operator acts on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -12,7 +14,6 @@ pub(super) enum Code {
     NodeUp,
     NoVoterLeft,
     NotAStorageNode,
-    TooFewNodes,
     #[serde(other)]
     Other,
 }
@@ -21,17 +22,20 @@ pub(super) enum Code {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(tag = "action", rename_all = "kebab-case")]
 pub(super) enum Remedy {
-    Remove { nodes: Vec<String> },
+    Remove { nodes: Vec<NodeNo> },
     Join,
 }
 
 /// An error response, or another reason to try again. Earlier releases send no codes.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 pub(in crate::run) struct Refusal {
     #[serde(default)]
     pub(super) codes: Vec<Code>,
     pub(super) remedy: Option<Remedy>,
     detail: String,
+    /// True if it rightly asks for a new node, and the operator has none.
+    #[serde(skip)]
+    pub(super) lacks_spare: bool,
 }
 
 impl Refusal {
@@ -48,6 +52,11 @@ impl Refusal {
     pub(super) fn with(mut self, code: Code) -> Self {
         self.codes.push(code);
         self
+    }
+
+    pub(super) fn without_spare(self) -> Self {
+        let detail = format!("{} (the plan has no idle spare node)", self.detail);
+        Self { detail, lacks_spare: true, ..self }
     }
 
     pub(super) fn has(&self, code: Code) -> bool {
