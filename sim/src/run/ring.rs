@@ -24,8 +24,8 @@ use crate::observed::operator::Placement;
 use crate::plan::extras::Adjustment;
 use crate::plan::{Plan, RingChange, Scenario};
 
-use self::refusal::Code;
 pub(super) use self::refusal::Refusal;
+use self::refusal::{Code, Remedy};
 use self::wish::Wish;
 use super::cluster::{Cluster, Death};
 use super::core::sleep_until;
@@ -515,6 +515,10 @@ async fn attempt(
     if is_autojoin(plan, change) {
         return Err(Refusal::because("a node with autojoin_s has not joined"));
     }
+    let has_full_disk = plan.lasting_faults().is_some_and(|faulty| change.leave == faulty);
+    if has_full_disk && !change.join.is_empty() {
+        heed_refusal(&mut client, &change.leave).await?;
+    }
     let mut wish = Wish::new(plan, change, &members(&present));
     if is_made {
         wish = wish.only_remedies();
@@ -560,6 +564,20 @@ async fn hindrance(client: &mut Caller, copies: u64) -> Option<Refusal> {
     let other = json!({"copies": if copies == 1 { 2 } else { copies - 1 }, "fewer_zones": true});
     let refusal = ask(client, post("/v1/cluster/plan", &other)).await.err()?;
     refusal.has(Code::DataMoving).then_some(refusal)
+}
+
+/// Asks whether `nodes` can leave without a new node. If the refusal only says to wait, that is the
+/// error.
+async fn heed_refusal(client: &mut Caller, nodes: &[NodeNo]) -> Result<(), Refusal> {
+    let alone = json!({"leave": nodes, "fewer_zones": true});
+    match ask(client, post("/v1/cluster/plan", &alone)).await {
+        Err(why) if why.remedy == Some(Remedy::Join) || why.has(Code::TooFewNodes) => {
+            trace::add(events::RingAdviceFollowed.pack())
+        }
+        Err(why) if why.remedy.is_none() && why.has(Code::DataMoving) => return Err(why),
+        Ok(_) | Err(_) => {}
+    }
+    Ok(())
 }
 
 /// The nodes that `progress` lists.

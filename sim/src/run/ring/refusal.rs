@@ -14,6 +14,7 @@ pub(super) enum Code {
     NodeUp,
     NoVoterLeft,
     NotAStorageNode,
+    TooFewNodes,
     #[serde(other)]
     Other,
 }
