@@ -26,6 +26,7 @@ starling_events::events! {
     RingReplace { ring: u64 } "has replaced a node";
     RingRescue { ring: u64, is_closed: bool } "looks for a ring that needs a rescue";
     RingSpareAdded { node: NodeNo } "has let n{node} join too, as a refusal advised";
+    RingSpareAsked { node: NodeNo } "asks that n{node} join too, as a refusal advises";
     RingWeight { ring: u64 } "has changed the weight of a node";
     RingZone { ring: u64 } "has changed the zone of a node";
     SecretRotationStep { edit: u64 } "takes a step of a secret rotation";
@@ -58,7 +59,6 @@ starling_events::events! {
     RestoreChecked "has checked a restored directory";
     RingChangeRepeated "repeats a ring change that the cluster lacks after a disaster";
     RingChanged { ring: u64, joined: usize } "has changed the ring";
-    RingSpareAsked { node: NodeNo } "asks that n{node} join too, as a refusal advises";
     SkippedContactWithoutId { node: NodeNo } "keeps n{node} from the other cluster: it has no id";
     /// No run emits it.
     SkippedFinalRingCheck { ring: u64 } "does not check the final ring";

@@ -1,8 +1,8 @@
 //! `agreement/ring-change`: the final ring is the one that the operators asked for.
 //!
 //! A case is a run with ring changes. Its storage nodes, with their weights and zones, must follow
-//! from the changes in their order. They are also its voters: a node that has left may be switched
-//! off.
+//! from the changes in their order, and from the spare nodes that operators added on advice. They
+//! are also its voters: a node that has left may be switched off.
 //!
 //! `agreement/claimed-loss`: the plan of `--lost` counts each partition that loses all replicas.
 //! The oracle knows those that have a key of the run.
