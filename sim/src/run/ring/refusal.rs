@@ -60,6 +60,11 @@ impl Refusal {
         Self { detail, lacks_spare: true, ..self }
     }
 
+    /// True if no vote was begun. Only `plan-refused` has codes.
+    pub(super) fn is_certain(&self) -> bool {
+        !self.codes.is_empty()
+    }
+
     pub(super) fn has(&self, code: Code) -> bool {
         self.codes.contains(&code)
     }
@@ -68,5 +73,18 @@ impl Refusal {
 impl fmt::Display for Refusal {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(&self.detail)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_refused_plan_is_certain_to_have_no_effect() {
+        let refused = br#"{"type":"plan-refused","detail":"","codes":["node-down"]}"#;
+        assert!(Refusal::read(refused).is_certain());
+        assert!(!Refusal::read(br#"{"type":"plan-outdated","detail":""}"#).is_certain());
+        assert!(!Refusal::because("no response").is_certain());
     }
 }

@@ -71,14 +71,16 @@ impl<'a> Wish<'a> {
         let mut body = self.body();
         body["after"] = planned["after"].clone();
         body["digest"] = planned["digest"].clone();
+        let made = ask(client, post("/v1/cluster/commit", &body)).await;
         for node in &self.added {
-            trace::add(events::RingSpareAsked { node: *node }.pack());
+            if !made.as_ref().is_err_and(Refusal::is_certain) {
+                trace::add(events::RingSpareAsked { node: *node }.pack());
+            }
+            if made.is_ok() {
+                trace::add(events::RingSpareAdded { node: *node }.pack());
+            }
         }
-        let made = ask(client, post("/v1/cluster/commit", &body)).await?;
-        for node in &self.added {
-            trace::add(events::RingSpareAdded { node: *node }.pack());
-        }
-        Ok(made)
+        made
     }
 
     /// Adds the remedy of `refusal`. Fails if the operator cannot follow it, and has to wait.
