@@ -13,6 +13,7 @@ use starling_world::system;
 use super::wire::Wire;
 use super::{assertions, command, errors, http, resp};
 use crate::file::placeholders;
+use crate::file::runner::Runner;
 use crate::file::text::shown;
 use crate::file::workload::{Protocol, Target, Workload};
 
@@ -97,11 +98,15 @@ struct State {
 
 thread_local! {
     static STATES: RefCell<BTreeMap<ProcessId, State>> = RefCell::default();
+    /// The process of the only client, if that runs in a service. It also serves the probes and the
+    /// last operations, which would otherwise meet its locks.
+    static ONLY_PROCESS: RefCell<Option<Child>> = RefCell::default();
 }
 
 /// Closes the connections of the current client, and kills its process.
 pub(super) fn disconnect() {
     drop(STATES.with_borrow_mut(|all| all.remove(&process::current())));
+    drop(ONLY_PROCESS.take());
 }
 
 /// Sends `request`. `decode` gives the meaning of a result, or says what it should be.
@@ -170,6 +175,15 @@ async fn send(
         Protocol::Http(http) => {
             let target = target.expect("the file has a target for HTTP");
             http::send((workload, http), request, target, &mut state.session).await
+        }
+        Protocol::Command { runner: runner @ Runner::InService(..), may_exit }
+            if workload.clients == Some(1) =>
+        {
+            let mut child = ONLY_PROCESS.take();
+            let reply =
+                command::send((runner, *may_exit), request, address, limit, &mut child).await;
+            ONLY_PROCESS.set(child);
+            reply
         }
         Protocol::Command { runner, may_exit } => {
             command::send((runner, *may_exit), request, address, limit, &mut state.child).await
