@@ -58,6 +58,11 @@ pub struct Extras {
     pub orders_appends: bool,
     /// A file whose lines go to a function, and are not stored.
     pub tap: Option<(PathBuf, Tap)>,
+    /// For a job: its replies and its end are steps, so faults can follow them.
+    pub has_result_steps: bool,
+    /// For a job: it is the command under test.
+    #[cfg(madsim)]
+    pub task: Option<starling_world::tap::Task>,
     /// What messages call a setting, by the name of its method.
     pub setting_names: &'static [(&'static str, &'static str)],
 }

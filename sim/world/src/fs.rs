@@ -26,6 +26,7 @@ use crate::aim::{self, Step};
 pub use crate::disk::{DirEntry, OpenMode, Space};
 use crate::disk::{Disk, HandleId, Synced, Work};
 use crate::process::ProcessId;
+use crate::tap::Change;
 use crate::time;
 use crate::volume::VolumeId;
 use crate::world::{self, World};
@@ -57,7 +58,7 @@ impl File {
     /// # Errors
     /// `NotFound`, `AlreadyExists` ([`OpenMode::CreateNew`]), `PermissionDenied`, `StorageFull`.
     pub async fn open(path: &Path, mode: OpenMode) -> io::Result<File> {
-        let step = (mode == OpenMode::CreateNew).then_some(Step::Name("creates", path));
+        let step = (mode == OpenMode::CreateNew).then(|| Step::Name("creates", path).into());
         call_at(step, Work::Name, |at| {
             let handle = at.disk().open(path, mode);
             if mode == OpenMode::CreateNew && handle.is_ok() {
@@ -79,7 +80,8 @@ impl File {
         let left = at_once(|at| at.disk().len(handle)).unwrap_or(0).saturating_sub(offset);
         let bytes = usize::try_from(left).map_or(len, |left| left.min(len));
         let work = if in_memory { Work::CachedRead(bytes) } else { Work::DeviceRead(bytes) };
-        self.call(Some(Step::Read(handle)), work, |at| at.disk().read(handle, offset, len)).await
+        self.call(Some(Step::Read(handle).into()), work, |at| at.disk().read(handle, offset, len))
+            .await
     }
 
     /// Writes all of `data` at `offset`, growing the file as needed. Not durable until synced.
@@ -89,7 +91,8 @@ impl File {
     pub async fn write_all_at(&self, offset: u64, data: Bytes) -> io::Result<()> {
         let handle = self.inner.handle;
         let len = data.len();
-        self.call(Some(Step::Write(handle)), Work::Write(len), |at| {
+        let change = self.growing(Step::Write(handle), offset.saturating_add(len as u64));
+        self.call(Some(change), Work::Write(len), |at| {
             at.emit(events::DiskWrite { offset, bytes: len }.pack());
             at.world.trace.payload(&data);
             at.disk().write(handle, offset, data)
@@ -106,7 +109,7 @@ impl File {
         let handle = self.inner.handle;
         let len = data.len();
         self.write_all_at(offset, data).await?;
-        self.call(Some(Step::Sync(handle)), Work::Sync, |at| {
+        self.call(Some(Step::Sync(handle).into()), Work::Sync, |at| {
             let synced = at.disk().sync_range(handle, offset, len);
             at.synced(|changes| events::DiskSync { changes }.pack(), synced)
         })
@@ -119,7 +122,7 @@ impl File {
     /// After an error, nothing written since the last good sync can be trusted, ever.
     pub async fn sync_data(&self) -> io::Result<()> {
         let handle = self.inner.handle;
-        self.call(Some(Step::Sync(handle)), Work::Sync, |at| {
+        self.call(Some(Step::Sync(handle).into()), Work::Sync, |at| {
             let synced = at.disk().sync(handle);
             at.synced(|changes| events::DiskSync { changes }.pack(), synced)
         })
@@ -132,7 +135,7 @@ impl File {
     /// `StorageFull` and others.
     pub async fn set_len(&self, len: u64) -> io::Result<()> {
         let handle = self.inner.handle;
-        self.call(Some(Step::Resize(handle)), Work::Name, |at| {
+        self.call(Some(self.growing(Step::Resize(handle), len)), Work::Name, |at| {
             at.emit(events::DiskSetLen { bytes: len }.pack());
             at.disk().set_len(handle, len)
         })
@@ -160,16 +163,22 @@ impl File {
     /// Makes a call on this file. Only the process that opened it may do that.
     async fn call<T>(
         &self,
-        step: Option<Step<'_>>,
+        change: Option<Change<'_>>,
         work: Work,
         effect: impl FnOnce(&mut At<'_>) -> io::Result<T>,
     ) -> io::Result<T> {
         let owner = self.inner.process;
-        call_at(step, work, |at| {
+        call_at(change, work, |at| {
             assert!(at.process == owner, "a file belongs to the process that opened it");
             effect(at)
         })
         .await
+    }
+
+    /// A `step` after which the file has at least `len` bytes, or exactly so many.
+    fn growing<'a>(&self, step: Step<'a>, len: u64) -> Change<'a> {
+        let old = at_once(|at| at.disk().len(self.inner.handle)).unwrap_or(len);
+        Change { new_bytes: len.saturating_sub(old), ..step.into() }
     }
 }
 
@@ -252,10 +261,14 @@ pub async fn sample(path: &Path, offsets: &[u64], len: usize) -> io::Result<Samp
 /// # Errors
 /// `NotFound`, `PermissionDenied`.
 pub async fn rename(from: &Path, to: &Path) -> io::Result<()> {
-    call_at(Some(Step::Name("renames", from)), Work::Name, |at| {
-        at.emit(events::DiskRename.pack());
-        at.disk().rename(from, to)
-    })
+    call_at(
+        Some(Change { other: Some(to), ..Step::Name("renames", from).into() }),
+        Work::Name,
+        |at| {
+            at.emit(events::DiskRename.pack());
+            at.disk().rename(from, to)
+        },
+    )
     .await
 }
 
@@ -266,10 +279,14 @@ pub async fn rename(from: &Path, to: &Path) -> io::Result<()> {
 /// # Errors
 /// `NotFound`, `NotADirectory`, `AlreadyExists`, `PermissionDenied` for a folder, `CrossesDevices`.
 pub async fn hard_link(from: &Path, to: &Path) -> io::Result<()> {
-    call_at(Some(Step::Name("links", to)), Work::Name, |at| {
-        at.emit(events::DiskLink.pack());
-        at.disk().hard_link(from, to)
-    })
+    call_at(
+        Some(Change { other: Some(from), ..Step::Name("links", to).into() }),
+        Work::Name,
+        |at| {
+            at.emit(events::DiskLink.pack());
+            at.disk().hard_link(from, to)
+        },
+    )
     .await
 }
 
@@ -278,7 +295,7 @@ pub async fn hard_link(from: &Path, to: &Path) -> io::Result<()> {
 /// # Errors
 /// `NotFound`, `IsADirectory`, `PermissionDenied`.
 pub async fn remove_file(path: &Path) -> io::Result<()> {
-    call_at(Some(Step::Name("removes", path)), Work::Name, |at| {
+    call_at(Some(Step::Name("removes", path).into()), Work::Name, |at| {
         at.emit(events::DiskRemove.pack());
         at.disk().remove_file(path)
     })
@@ -293,7 +310,7 @@ pub async fn remove_file(path: &Path) -> io::Result<()> {
 /// # Panics
 /// If it is open: in the real world its readers would find a part of it missing.
 pub async fn remove_unused_file(path: &Path) -> io::Result<()> {
-    call_at(Some(Step::Name("removes", path)), Work::Name, |at| {
+    call_at(Some(Step::Name("removes", path).into()), Work::Name, |at| {
         assert!(!at.disk().is_open(path), "{} is removed while it is open", path.display());
         at.emit(events::DiskRemove.pack());
         at.disk().remove_file(path)
@@ -306,7 +323,7 @@ pub async fn remove_unused_file(path: &Path) -> io::Result<()> {
 /// # Errors
 /// Returns `NotFound`, or the disk's error.
 pub async fn sync_dir(path: &Path) -> io::Result<()> {
-    call_at(Some(Step::SyncFolder(path)), Work::Sync, |at| {
+    call_at(Some(Step::SyncFolder(path).into()), Work::Sync, |at| {
         let synced = at.disk().sync_dir(path);
         at.synced(|changes| events::DiskSyncDir { changes }.pack(), synced)
     })
@@ -401,7 +418,7 @@ pub(crate) async fn call<T>(
 
 /// The same for a call at which faults may aim.
 async fn call_at<T>(
-    step: Option<Step<'_>>,
+    change: Option<Change<'_>>,
     work: Work,
     effect: impl FnOnce(&mut At<'_>) -> io::Result<T>,
 ) -> io::Result<T> {
@@ -411,13 +428,18 @@ async fn call_at<T>(
     });
     let mut call = Call { process, effect: Some(effect), gives: PhantomData };
     time::sleep(latency).await;
-    if let Some(step) = step {
-        let was_alive = crate::system::is_alive();
-        crate::tap::before(process, step).await;
+    if let Some(change) = change {
+        let (was_alive, step) = (crate::system::is_alive(), change.step);
+        let mut fate = crate::tap::show(process, None, change);
+        fate.wait().await;
         aim::step(process, step);
         if was_alive && !crate::system::is_alive() {
             // A process that is killed sees no error.
             std::future::pending::<()>().await;
+        }
+        if let Err(error) = fate.result() {
+            call.effect = None;
+            return apply(process, |_| Err(error));
         }
     }
     call.take_effect(|_| true).unwrap_or_else(|| Err(process_is_ending()))

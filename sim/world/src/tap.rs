@@ -1,13 +1,17 @@
-//! Shows the harness each write to another machine, and each sync, rename and removal of a file.
+//! Shows the harness each write to another machine, each call that changes or syncs a disk, and
+//! the results of commands.
 //!
 //! A tap that only looks does not change the run. It is called while the world is not borrowed, so
 //! it may inject any fault before or after the call.
+
+mod call;
 
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use crate::aim::{self, Step};
+pub use self::call::{Action, Call, Change, Fate, Task};
+use crate::aim::Step;
 use crate::disk::Disk;
 pub use crate::net::direction::{ConnectionId, Direction};
 use crate::process::{MachineId, ProcessId};
@@ -20,7 +24,19 @@ pub trait Tap: Send + Sync {
     fn write(&self, write: &Write<'_>, send: &dyn Fn());
 
     /// A program is about to make a call, such as `syncs /data/log`. It first awaits the result.
-    fn disk_call(&self, machine: MachineId, words: &str) -> Option<Wait>;
+    fn disk_call(&self, _machine: MachineId, _words: &str) -> Option<Wait> {
+        None
+    }
+
+    /// A program is about to make `call`. By default, those that can wait go to
+    /// [`disk_call`](Self::disk_call).
+    fn call(&self, call: &Call) -> Fate {
+        let mut fate = Fate::default();
+        if call.action.can_wait() {
+            fate.wait = self.disk_call(call.machine, &call.name());
+        }
+        fate
+    }
 }
 
 /// What holds up one call of a program.
@@ -73,30 +89,36 @@ pub fn disk_changes(machine: MachineId) -> u64 {
     world::with(|w| w.machines[machine.0 as usize].disk.changes())
 }
 
-/// Shows the tap a call that `process` is about to make. True if the call had to wait.
-pub async fn before(process: ProcessId, step: Step<'_>) -> bool {
-    before_call(process, None, step).await
+/// True if a tap looks at the calls of `process`.
+pub fn is_on(process: ProcessId) -> bool {
+    world::try_with(|w| w.is_alive(process) && w.tap_of(process.machine).is_some()) == Some(true)
 }
 
-/// The same for a call on a `volume`, or without one on the machine's disk.
-pub(crate) async fn before_call(
-    process: ProcessId,
-    volume: Option<VolumeId>,
-    step: Step<'_>,
-) -> bool {
-    if !matches!(step, Step::Sync(_) | Step::SyncFolder(_) | Step::Name("renames" | "removes", _)) {
-        return false;
-    }
+/// Shows the tap a `change` that `process` is about to make on a `volume`, or without one on the
+/// disk of its machine.
+pub fn show(process: ProcessId, volume: Option<VolumeId>, change: Change<'_>) -> Fate {
     let seen = world::try_with(|w| {
         let tap = w.tap_of(process.machine).filter(|_| w.is_alive(process))?;
         let disk = w.disk_of(process.machine, volume);
-        let (call, path, _) = aim::call(step, disk).filter(|_| !disk.is_lossless())?;
-        Some((tap, format!("{call} /{}", path.trim_start_matches('/'))))
+        Some((tap, Call::of(process.machine, change, disk).filter(|_| !disk.is_lossless())?))
     });
-    let Some((tap, words)) = seen.flatten() else { return false };
-    let Some(wait) = tap.disk_call(process.machine, &words) else { return false };
-    wait.await;
-    true
+    seen.flatten().map(|(tap, call)| tap.call(&call)).unwrap_or_default()
+}
+
+/// Tells the tap that a command on the machine of `process` has handed a result to its caller.
+pub fn show_result(process: ProcessId, action: Action, task: Option<Task>) {
+    let tap = world::try_with(|w| {
+        let is_at_risk = w.is_alive(process) && !w.disk_of(process.machine, None).is_lossless();
+        w.tap_of(process.machine).filter(|_| is_at_risk)
+    });
+    if let Some(tap) = tap.flatten() {
+        tap.call(&Call::of_result(process.machine, action, task));
+    }
+}
+
+/// Shows the tap a call that `process` is about to make. True if the call had to wait.
+pub async fn before(process: ProcessId, step: Step<'_>) -> bool {
+    show(process, None, step.into()).wait().await
 }
 
 impl World {

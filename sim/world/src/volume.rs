@@ -136,7 +136,7 @@ impl VolumeId {
 
     /// Like [`tap::before`](crate::tap::before), for a call on this volume.
     pub async fn tap(self, process: ProcessId, step: Step<'_>) -> bool {
-        crate::tap::before_call(process, Some(self), step).await
+        crate::tap::show(process, Some(self), step.into()).wait().await
     }
 }
 

@@ -12,6 +12,7 @@ use libc::{O_RDONLY, O_WRONLY};
 use starling_world::net::divert::Mark;
 use starling_world::process::{self, ProcessId};
 use starling_world::system;
+use starling_world::tap::{self, Action, Task};
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot};
 
@@ -63,6 +64,27 @@ impl Exit {
     }
 }
 
+/// Shows the tap the results of a job, once its caller has them.
+#[derive(Clone)]
+struct Results {
+    are_steps: bool,
+    process: ProcessId,
+    task: Option<Task>,
+}
+
+impl Results {
+    fn of(Program { extras, .. }: &Program) -> Self {
+        let (are_steps, task) = (extras.has_result_steps, extras.task.clone());
+        Self { are_steps, process: process::current(), task }
+    }
+
+    fn show(&self, action: Action) {
+        if self.are_steps {
+            tap::show_result(self.process, action, self.task.clone());
+        }
+    }
+}
+
 /// A job. All its processes are killed when the first one ends, or this is dropped.
 pub struct Child {
     input: mpsc::UnboundedSender<Vec<u8>>,
@@ -105,12 +127,16 @@ impl Child {
             (oneshot::channel(), Arc::new(LastLines::new(LAST_LINES)));
         let machine = machine_for(&program);
         let job = Rc::new(Job { output: Arc::clone(&output), refusals: Refusals::default(), mark });
+        let results = Results::of(&program);
         let first = Process::start_in(&machine, program.may_exit(), None, Some(Rc::clone(&job)));
         if let Some(is_reply) = is_reply {
-            let output = Arc::clone(&output);
-            let stdout = Lines::new(move |line| match is_reply(&line) {
-                true => drop(outgoing.try_send(line)),
-                false => output.print(&line),
+            let (output, results) = (Arc::clone(&output), results.clone());
+            let stdout = Lines::new(move |line| {
+                if !is_reply(&line) {
+                    return output.print(&line);
+                }
+                outgoing.try_send(line).ok();
+                results.show(Action::Reply);
             });
             let pipes =
                 [Open::new(Channel::input(incoming), O_RDONLY), Open::new(stdout, O_WRONLY)];
@@ -131,6 +157,9 @@ impl Child {
             }
             let is_down = machine.has_ended() || system::is_dying(process::current().machine);
             ended.send(Exit { is_cut_off: is_down && end != End::Exit(0), ..Exit::of(end) }).ok();
+            if !is_down {
+                results.show(if end == End::Exit(0) { Action::Succeed } else { Action::Fail });
+            }
         });
         Self { input, lines, exit, output }
     }

@@ -38,6 +38,7 @@ impl<S: Subject> Cli<'_, S> {
         let settings = Settings {
             jobs: super::jobs(arguments.jobs),
             has_second_faults: arguments.depth > 1,
+            has_all_steps: arguments.all_steps,
             time_budget: arguments.time_budget,
             fail_fast: arguments.fail_fast,
             prints_each: arguments.verbose,
@@ -54,7 +55,7 @@ impl<S: Subject> Cli<'_, S> {
         if has_failed(&calm) {
             return search.results.finish_without_fault(&trial, calm);
         }
-        let steps = std::mem::take(&mut calm.steps);
+        let steps = search.sample(&trial, std::mem::take(&mut calm.steps));
         let choices::Choices { all, mut forbidden } = choices::of(subject, &trial, &steps);
         let mut coverage = Coverage::new(steps, all);
         announce("steps", &trial, &coverage, arguments.verbose);

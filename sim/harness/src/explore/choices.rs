@@ -6,10 +6,10 @@ use crate::machine::{Machine, NodeNo};
 use crate::plan::rows::Fault;
 use crate::plan::step::{Keeps, Step, Surroundings};
 use crate::plan::{self, At, FaultKind, Plan};
-use crate::report::steps::{Medium, Repeat, Taken};
+use crate::report::steps::{Call, Medium, Repeat, Taken};
 use crate::subject::Exploring;
 
-/// How long a node stays down.
+/// How long a node stays down, or its disk stays full.
 const DOWN_MS: u64 = 1_000;
 /// The longest that a step is held up. It is above the common timeout of 30 s.
 const HELD_MS: u64 = 35_000;
@@ -64,7 +64,12 @@ pub(crate) fn of<P: Plan>(subject: &dyn Exploring<P>, plan: &P, steps: &[Taken])
         chooser.deaths();
         match taken.medium {
             Medium::Datagram => chooser.loss(),
-            Medium::Disk => chooser.races(),
+            Medium::Disk => {
+                chooser.disk_errors();
+                if taken.call.is_some_and(Call::can_wait) {
+                    chooser.races();
+                }
+            }
             Medium::Http | Medium::Stream => {
                 chooser.connection();
                 chooser.cuts();
@@ -109,6 +114,30 @@ impl<P: Plan> Chooser<'_, P> {
         if *has_unsynced_names && *has_unsynced_data {
             let step = Step { keeps: Some(Keeps::Names), ..moment };
             self.add("power loss of data", power_loss(), step, DOWN_MS);
+        }
+    }
+
+    fn disk_errors(&mut self) {
+        let (Taken { step, call, .. }, own) = (self.taken, [Some(self.taken.step.machine)]);
+        let Some(call) = call.filter(|call| *call != Call::Result) else { return };
+        if call == Call::Sync {
+            if let Some(node) = self.allowed(Fault::FailingFsync, &own) {
+                self.add("I/O error", FaultKind::FailingFsync { node, count: 1 }, step.clone(), 1);
+            }
+            return;
+        }
+        if matches!(call, Call::Create | Call::Resize(1..) | Call::Write(1..))
+            && let Some(node) = self.allowed(Fault::DiskFull, &own)
+        {
+            let full = |room_bytes| FaultKind::DiskFull { node, room_bytes };
+            self.add("full disk", full(0), step.clone(), DOWN_MS);
+            if let Call::Write(new_bytes @ 2..) = call {
+                self.add("short write", full(new_bytes / 2), step.clone(), DOWN_MS);
+            }
+        }
+        if let Some(node) = self.allowed(Fault::FailingWrites, &own) {
+            let step = Step { fails: true, ..step.clone() };
+            self.add("I/O error", FaultKind::FailingWrites { node, count: 1 }, step, 1);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Picks the faults that only the first run of the tests can show, on a new installation.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::choices::Choice;
 use super::coverage::Coverage;
@@ -33,12 +33,16 @@ impl Wanted<'_> {
         let steps = BTreeSet::from_iter(self.warm.steps.iter().map(|one| identity(&one.step)));
         let tried = self.warm.choices.iter().map(|one| (identity(&one.step), &one.label));
         let tried = BTreeSet::from_iter(tried);
+        let (warm_calls, first_calls) = (calls(self.warm), calls(first));
         let (mut places, mut choices) = (Vec::new(), Vec::new());
         for choice in &first.choices {
             // Such as the `COMMIT` of a migration.
             let previous = first.steps[choice.place].previous.as_ref();
             let follows_new = previous.is_some_and(|step| !steps.contains(&identity(step)));
-            let is_new = follows_new || !tried.contains(&(identity(&choice.step), &choice.label));
+            let own = identity(&choice.step);
+            let is_new = follows_new
+                || !tried.contains(&(own, &choice.label))
+                || first_calls.get(&own) > warm_calls.get(&own);
             let is_wanted = is_new || self.has_no_new_data && loses_data(choice, first);
             if !is_wanted || !self.allows(&choice.step) {
                 continue;
@@ -69,4 +73,11 @@ fn loses_data(choice: &Choice, coverage: &Coverage) -> bool {
 
 fn identity(step: &Step) -> Identity<'_> {
     (step.machine, step.to, &step.name, step.response)
+}
+
+/// How often each call on a disk comes. If it comes more often in a first run, nothing tells which
+/// ones are new.
+fn calls(coverage: &Coverage) -> BTreeMap<Identity<'_>, u64> {
+    let calls = coverage.steps.iter().filter(|taken| taken.call.is_some());
+    calls.map(|taken| (identity(&taken.step), taken.step.count)).collect()
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::coverage::{Coverage, counted};
+use crate::output::plain;
 use crate::plan::Plan;
 use crate::plan::rows::Fault;
 use crate::plan::step::called;
@@ -10,9 +11,12 @@ use crate::report::steps::{Taken, Undecoded};
 use crate::subject::Exploring;
 
 /// The kinds that can hit a step.
-const EXPLORED: [Fault; 9] = [
+const EXPLORED: [Fault; 12] = [
     Fault::Crash,
     Fault::PowerLoss,
+    Fault::DiskFull,
+    Fault::FailingWrites,
+    Fault::FailingFsync,
     Fault::ConnectionReset,
     Fault::IdleDrop,
     Fault::StalledConnection,
@@ -26,6 +30,11 @@ const EXPLORED: [Fault; 9] = [
 pub(crate) enum Gap {
     /// So many steps count as repetitions of one that is tried.
     Merged {
+        step: String,
+        count: u64,
+    },
+    /// So many calls on disks are not in the sample. Most of them are like `step`.
+    Sampled {
         step: String,
         count: u64,
     },
@@ -52,6 +61,10 @@ impl Gap {
             Self::Merged { step, count } => {
                 format!("{} like {step}", counted(*count as usize, "more step"))
             }
+            Self::Sampled { step, count } => format!(
+                "{} that are not in the sample, most of them like `{step}`: --all-steps tries each",
+                counted(*count as usize, "disk call")
+            ),
             Self::Undecoded { client, server, what: Undecoded::Tls } => format!(
                 "the requests from {client} to {server}, since TLS is not decoded: they get no \
                  http_error and no duplicate_request"
@@ -80,6 +93,7 @@ impl Gap {
     fn amount(&self) -> Option<(usize, &'static str)> {
         Some(match self {
             Self::Merged { count, .. } => (*count as usize, "merged step"),
+            Self::Sampled { count, .. } => (*count as usize, "unsampled step"),
             Self::Undecoded { .. } => (1, "undecoded connection"),
             Self::UnfitKinds(kinds) | Self::KindsOfSweeps(kinds) => (kinds.len(), "allowed kind"),
             Self::Pattern(_) => (1, "unused pattern"),
@@ -104,7 +118,7 @@ pub(crate) fn of<P: Plan>(subject: &dyn Exploring<P>, trial: &P, coverage: &Cove
         if *times > 1 {
             let words = match &to {
                 Some(to) => format!("{} from {from} to {to}", step.phrase()),
-                None => format!("that of {from} where {}", step.phrase()),
+                None => format!("`{}` on {from}", plain(step.name.as_bytes())),
             };
             *merged.entry(words).or_default() += times - 1;
         }

@@ -15,6 +15,7 @@ pub(crate) mod choices;
 pub(crate) mod coverage;
 pub(crate) mod first_start;
 pub(crate) mod gaps;
+pub(crate) mod sample;
 pub(crate) mod search;
 
 use crate::plan::step::Step;

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use super::caused;
 use super::choices::{self, Choice};
 use super::coverage::{Coverage, counted};
 use super::first_start::Wanted;
 use super::gaps::Gap;
+use super::{caused, sample};
 use crate::output::Status;
 use crate::page::sequence::Outcome;
 use crate::plan::Plan;
@@ -27,6 +27,8 @@ pub(crate) struct Settings {
     pub(crate) jobs: usize,
     /// After each fault, it also tries all at the steps that this one causes.
     pub(crate) has_second_faults: bool,
+    /// It tries each call on a disk, and not a sample.
+    pub(crate) has_all_steps: bool,
     pub(crate) time_budget: Option<Duration>,
     pub(crate) fail_fast: bool,
     /// The results print each run, so the status line must make way.
@@ -80,6 +82,18 @@ impl<'a, S: Subject, R: Results<S::Plan>> Search<'a, S, R> {
         self.run_whole(trial)
     }
 
+    /// Those of the `steps` of a run of `plan` that are tried.
+    pub(crate) fn sample(&mut self, plan: &S::Plan, steps: Vec<Taken>) -> Vec<Taken> {
+        if self.settings.has_all_steps {
+            return steps;
+        }
+        let (steps, gap) = sample::of(steps, plan.header().seed);
+        if let Some(gap) = gap {
+            self.results.note_gap(gap);
+        }
+        steps
+    }
+
     /// Tries the choices of `coverage` at the places that `is_own` picks, and notes their outcomes
     /// there.
     pub(crate) fn cover(
@@ -130,8 +144,9 @@ impl<'a, S: Subject, R: Results<S::Plan>> Search<'a, S, R> {
             self.results.note_gap(Gap::Other(what.to_owned()));
             return Ok(None);
         }
-        let choices = choices::of(self.subject, trial, &calm.steps).all;
-        let part = wanted.part_of(&Coverage::new(calm.steps, choices));
+        let steps = self.sample(trial, calm.steps);
+        let choices = choices::of(self.subject, trial, &steps).all;
+        let part = wanted.part_of(&Coverage::new(steps, choices));
         Ok((!part.choices.is_empty()).then_some(part))
     }
 
@@ -152,6 +167,7 @@ impl<'a, S: Subject, R: Results<S::Plan>> Search<'a, S, R> {
             // It runs again, so that the steps of only one branch are in memory.
             let plan = self.branch(trial, choice);
             let steps = caused(self.run_whole(&plan)?.steps, &choice.step, calm);
+            let steps = self.sample(&plan, steps);
             let second = choices::of(self.subject, &plan, &steps).all.into_iter().zip(1..);
             let second =
                 Vec::from_iter(second.map(|(choice, number)| (format!("{name}-{number}"), choice)));

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::rows::Fault;
 use super::{At, FaultKind, Stage, is_default};
 use crate::machine::Machine;
+use crate::output::plain;
 
 /// The step at which a fault begins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,7 +34,20 @@ pub struct Step {
     /// What a power loss leaves of the unsynced changes. `None`: a random part.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) keeps: Option<Keeps>,
+    /// With `failing_writes`: this call fails without any effect, and no other does.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) fails: bool,
+    /// What reports call it, in place of its name.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) text: Option<String>,
+    /// What they call the command under test, if that takes this step.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) task: Option<String>,
 }
+
+/// The names of the steps right after a command has ended, and after it has replied.
+const ENDS: &str = "ends";
+const REPLIES: &str = "replies";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -66,6 +80,13 @@ pub(crate) struct Surroundings<'a> {
 }
 
 impl Step {
+    /// True if both are the same moment of a run.
+    #[cfg(madsim)]
+    pub(crate) fn is_at(&self, other: &Self) -> bool {
+        let place = |one: &Self| (one.machine, one.to, one.response, one.count, one.after_writes);
+        place(self) == place(other) && self.name == other.name
+    }
+
     /// Checks that the fault `what` can begin here.
     ///
     /// # Errors
@@ -91,6 +112,8 @@ impl Step {
             Err("`cuts` its message, which needs `after_writes`".to_owned())
         } else if self.keeps.is_some() && !is_own_power_loss {
             Err(format!("has `keeps`, which needs a `power_loss` of {}", self.machine))
+        } else if self.fails && (what.kind() != Fault::FailingWrites || self.to.is_some()) {
+            Err("has `fails`, which needs `failing_writes` and a call on a disk".to_owned())
         } else {
             Ok(())
         }
@@ -105,6 +128,9 @@ impl Step {
         around: Surroundings<'_>,
     ) -> String {
         let who = called(self.machine, stage);
+        if let Some(sentence) = self.words_of_call(what, &who, around.previous) {
+            return sentence;
+        }
         let peer = self.to.map(|to| called(to, stage)).unwrap_or_default();
         let (client, server) = if self.response { (&peer, &who) } else { (&who, &peer) };
         let (name, message) = (self.quoted(), format!("{} from {who} to {peer}", self.phrase()));
@@ -112,7 +138,9 @@ impl Step {
             _ if self.cuts => {
                 format!("in the middle of {}, after write {}", self.phrase(), self.after_writes)
             }
-            _ if self.after_writes > 0 => format!("right after {}", self.phrase()),
+            _ if self.after_writes > 0 || self.result().is_some() => {
+                format!("right after {}", self.phrase())
+            }
             Some(previous) => format!("after {}, before {}", previous.phrase(), self.phrase()),
             None => format!("before {}", self.phrase()),
         };
@@ -161,18 +189,75 @@ impl Step {
         }
     }
 
+    /// The sentence for an error or a signal at a call, and for the death of a task.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other kinds have the words of any step")]
+    fn words_of_call(
+        &self,
+        what: &FaultKind,
+        who: &str,
+        previous: Option<&Self>,
+    ) -> Option<String> {
+        if self.to.is_some() || what.nodes().into_iter().map(Machine::Node).ne([self.machine]) {
+            return None;
+        }
+        let task = self.task.as_ref().map(|name| plain(name.as_bytes()));
+        let (who, call) = (task.as_deref().unwrap_or(who), self.call());
+        let when = |subject: &str| match (self.result(), previous) {
+            (Some(result), _) => format!("right after {subject} {result}"),
+            (None, Some(last)) if last.to.is_none() => format!("after {subject} {}", last.call()),
+            (None, _) => format!("before {subject} {call}"),
+        };
+        Some(match what {
+            FaultKind::Crash { .. } if task.is_some() => format!("{who} is killed {}", when("it")),
+            FaultKind::PowerLoss { .. } if task.is_some() => {
+                let lost = match self.keeps {
+                    Some(Keeps::Nothing) => "all unsynced changes",
+                    Some(Keeps::Names) => "the unsynced data",
+                    None => "some unsynced changes",
+                };
+                format!("a power loss takes {lost} {}", when(who))
+            }
+            FaultKind::DiskFull { room_bytes: 0, .. } => {
+                format!("the disk is full when {who} {call}")
+            }
+            FaultKind::DiskFull { .. } => {
+                format!("the disk fills up and cuts a write short when {who} {call}")
+            }
+            FaultKind::FailingWrites { .. } if !self.fails => return None,
+            FaultKind::FailingWrites { .. } | FaultKind::FailingFsync { .. } => {
+                format!("{who} gets an I/O error when it {call}")
+            }
+            _ => return None,
+        })
+    }
+
+    /// Such as "renames a to b".
+    fn call(&self) -> String {
+        plain(self.text.as_ref().unwrap_or(&self.name).as_bytes())
+    }
+
+    /// What a command has just done, if this is the step right after that.
+    fn result(&self) -> Option<&'static str> {
+        match self.name.as_str() {
+            ENDS if self.to.is_none() => Some("has ended"),
+            REPLIES if self.to.is_none() => Some("has replied"),
+            _ => None,
+        }
+    }
+
     /// What stands behind "before" or "after".
     pub(crate) fn phrase(&self) -> String {
-        match self.to {
-            None => format!("it {}", crate::output::plain(self.name.as_bytes())),
-            Some(_) if self.response => format!("the response to {}", self.quoted()),
-            Some(_) => self.quoted(),
+        match (self.to, self.result()) {
+            (None, Some(result)) => format!("its command {result}"),
+            (None, None) => format!("it {}", self.call()),
+            (Some(_), _) if self.response => format!("the response to {}", self.quoted()),
+            (Some(_), _) => self.quoted(),
         }
     }
 
     fn quoted(&self) -> String {
         const CHARS_MAX: usize = 48;
-        let name = crate::output::plain(self.name.as_bytes());
+        let name = plain(self.name.as_bytes());
         format!("`{}`", crate::text::shorten(&name, CHARS_MAX))
     }
 }

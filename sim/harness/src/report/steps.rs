@@ -12,6 +12,10 @@ pub(crate) struct Taken {
     /// The step that its machine took before.
     pub(crate) previous: Option<Step>,
     pub(crate) medium: Medium,
+    /// `None`: it is a message.
+    pub(crate) call: Option<Call>,
+    /// It comes before all nodes are ready.
+    pub(crate) is_in_start: bool,
     /// Of a client's message: why it has no proper name.
     pub(crate) undecoded: Option<Undecoded>,
     /// With its values.
@@ -43,7 +47,30 @@ pub(crate) enum Medium {
     /// Any other protocol over TCP.
     Stream,
     Datagram,
+    /// A call on a disk, or a result of a command that has used one.
     Disk,
+}
+
+/// A step that is no message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Call {
+    Create,
+    /// With the bytes of space that it needs.
+    Resize(u64),
+    Write(u64),
+    Link,
+    Rename,
+    Remove,
+    Sync,
+    /// A command has replied, or ended.
+    Result,
+}
+
+impl Call {
+    /// True if a fault can hold it up.
+    pub(crate) const fn can_wait(self) -> bool {
+        matches!(self, Self::Sync | Self::Rename | Self::Remove)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

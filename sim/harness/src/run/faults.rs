@@ -193,6 +193,11 @@ impl Faults {
         self.extended.set(course).expect("a branch adds one fault");
     }
 
+    /// True in a run that has forked for one fault.
+    pub(super) fn is_branch(&self) -> bool {
+        self.extended.get().is_some()
+    }
+
     fn is_active(&self, place: usize) -> bool {
         lock(&self.state).active.contains_key(&place)
     }

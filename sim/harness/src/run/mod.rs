@@ -286,6 +286,9 @@ pub(crate) fn run_with<W: Workload>(
     };
     if let Some(faults) = injector {
         faults.count(&mut report);
+    }
+    // Nothing asks for the steps of a branch, and there may be many.
+    if let Some(faults) = injector.filter(|faults| !faults.is_branch()) {
         let (steps, dropped) = lock(&faults.cluster.steps).distinct();
         report.steps = steps;
         report.events.extend((dropped > 0).then(|| (STEPS_DROPPED.to_owned(), dropped)));

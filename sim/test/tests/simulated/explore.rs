@@ -36,7 +36,7 @@ fn read(project: &Project, name: &str) -> String {
 #[test]
 fn a_correct_app_passes_although_its_test_fails_under_faults() {
     let Some(project) = bank() else { return };
-    let parts = ["7 steps, ", " 0 left out", "only `sweep` has: partition", " test:disturbed"];
+    let parts = ["9 steps, ", " 0 left out", "only `sweep` has: partition", " test:disturbed"];
     assert!(!project.expect("explore", 0, &parts).contains("all tried"));
     assert!(read(&project, "target/sim-failures/explore.html").contains("renames /data/"));
 }
@@ -62,7 +62,7 @@ fn each_kind_of_fault_finds_its_mistake_and_replays() {
         ),
         ("http_error", "new-key", "app gets 504 from bank for `POST /pay/*`, after its effect"),
         ("duplicate_request", "books-twice", "`POST /pay/*` is sent twice\n"),
-        ("overtaking", "no-lock", "app waits after it syncs /data/*, before it renames"),
+        ("overtaking", "no-lock", "before it renames /data/"),
     ] {
         let parts = [sentence, " 0 left out", "left out   the kinds of fault"];
         let text = project.expect(&format!("ONLY={kind} BUG={bug} explore -v"), 1, &parts);

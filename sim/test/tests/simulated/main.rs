@@ -11,6 +11,7 @@ mod coverage;
 mod debugging;
 mod dependencies;
 mod deploys;
+mod disk_steps;
 mod disks;
 mod explore;
 mod false_green;

@@ -124,7 +124,7 @@ fn a_test_without_requests_is_unseen() {
 services: { app: { command: sleep 9999 } }
 scripts: { test: { service: app, command: [sh, -c, 'touch /data/a; mv /data/a /data/b; sleep 1'] } }
 faults: [crash]";
-    Project::new(file).expect("explore", 0, &["test:unseen", " 0 checked"]);
+    Project::new(file).expect("explore", 0, &["test:unseen", "1 checked, 3 inconclusive"]);
 }
 
 #[test]

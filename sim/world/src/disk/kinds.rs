@@ -64,7 +64,7 @@ impl Disk {
         let may_lose = !self.is_lossless();
         Unsynced {
             has_names: may_lose && !self.journal.is_empty(),
-            has_data: may_lose && self.inodes.values().any(|inode| is_dirty(&inode.body)),
+            has_data: may_lose && self.inodes.values().rev().any(|inode| is_dirty(&inode.body)),
         }
     }
 

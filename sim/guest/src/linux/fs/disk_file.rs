@@ -11,6 +11,7 @@ use libc::S_IFREG;
 use starling_events::world as events;
 use starling_world::aim::Step;
 use starling_world::disk::{Disk, SECTOR_BYTES, SPARSE_BYTES_MAX, Work};
+use starling_world::tap::Change;
 
 use super::file::{Backing, FileOps, Io, Open};
 use super::lines::Tapped;
@@ -72,6 +73,16 @@ impl DiskFile {
     fn touch(&self) {
         self.stored.touch();
         inotify::accessed(self, 0, libc::IN_MODIFY);
+    }
+
+    /// Lets faults act before a `step` that needs the space of these `bytes`.
+    fn announce(&self, step: Step<'_>, bytes: Range<u64>) -> Result<&Volume> {
+        let mut change = Change::from(step);
+        if self.volume().is_tapped() {
+            change.new_bytes =
+                self.volume().with(|disk| disk.space_for(self.handle.id, bytes))??;
+        }
+        self.volume().announce(change)
     }
 
     /// Fails if the simulator has no memory for the file to have these `bytes`.
@@ -166,10 +177,9 @@ impl FileOps for DiskFile {
                 &bytes[..bytes.len().min((limits::allow_file(io.t, at + 1)? - at) as usize)];
             self.make_room(at..at.saturating_add(bytes.len() as u64))?;
             let event = Some(events::DiskWrite { offset: at, bytes: bytes.len() }.pack());
-            let len =
-                self.volume()
-                    .before(Step::Write(self.handle.id))
-                    .change(event, bytes, |disk| disk.write_some(self.handle.id, at, bytes))?;
+            let len = self
+                .announce(Step::Write(self.handle.id), at..at.saturating_add(bytes.len() as u64))?
+                .change(event, bytes, |disk| disk.write_some(self.handle.id, at, bytes))?;
             self.touch();
             if io.has(libc::O_DSYNC) {
                 self.sync(Some(at..at + len as u64)).await?;
@@ -187,7 +197,7 @@ impl FileOps for DiskFile {
             self.volume().wait(Work::Name).await;
             self.make_room(len..len)?;
             let event = Some(events::DiskSetLen { bytes: len }.pack());
-            self.volume().before(Step::Resize(self.handle.id));
+            self.announce(Step::Resize(self.handle.id), len..len)?;
             self.volume().change(event, &[], |disk| disk.resize(self.handle.id, len))?;
             self.touch();
             Ok(0)
@@ -200,7 +210,7 @@ impl FileOps for DiskFile {
             self.volume().wait(Work::Name).await;
             self.make_room(bytes.clone())?;
             let event = Some(events::DiskSetLen { bytes: bytes.end.max(self.len()?) }.pack());
-            self.volume().before(Step::Resize(self.handle.id));
+            self.announce(Step::Resize(self.handle.id), bytes.clone())?;
             self.volume().change(event, &[], |disk| disk.allocate(self.handle.id, bytes))?;
             self.touch();
             Ok(0)

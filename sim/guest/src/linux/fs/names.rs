@@ -7,6 +7,7 @@ use libc::{EEXIST, EINVAL, ENOENT, EROFS, S_IFDIR, S_IFLNK, S_IFMT, S_IFREG, S_I
 use starling_events::world as events;
 use starling_world::aim::Step;
 use starling_world::disk::{Disk, OpenMode, ROOT_INODE};
+use starling_world::tap::Change;
 
 use super::access::Access;
 use super::paths::{self, At, Found, Node};
@@ -149,7 +150,8 @@ pub(crate) fn create(t: &Thread, found: &Found, mode: u32, target: &[u8]) -> Res
     }
     attributes.owner = Some(owner);
     let event = (!is_folder).then_some(events::DiskCreate.pack());
-    let number = folder.volume.before(Step::Name("creates", &path)).change(event, &[], |disk| {
+    folder.volume.announce(Step::Name("creates", &path).into())?;
+    let number = folder.volume.change(event, &[], |disk| {
         match is_folder {
             true => disk.create_dir(&path)?,
             false => disk.open(&path, OpenMode::CreateNew).map(|handle| disk.close(handle))?,
@@ -214,19 +216,25 @@ pub(crate) async fn find_socket(t: &Thread, path: &[u8]) -> Result<Stored> {
     node.allow(&t.process.credentials(), libc::W_OK).map(|()| stored.clone())
 }
 
-/// Finds the name that `call` takes away. If the tap holds the call up, it looks again.
-async fn look_to_take(t: &Thread, at: &At, call: &'static str) -> Result<Found> {
+/// Finds the name that a call removes, or renames `to` another one. If the tap holds the call up,
+/// it looks again.
+async fn look_to_take(t: &Thread, at: &At, to: Option<&At>) -> Result<Found> {
     let found = paths::look_to_change(t, at).await?;
-    if let Some(stored) = found.node.as_ref().and_then(Node::stored)
-        && stored.volume.tap(Step::Name(call, &stored.volume.path_on_disk(&found.path)?)).await
-    {
-        return paths::look_to_change(t, at).await;
-    }
-    Ok(found)
+    let volume = found.node.as_ref().and_then(Node::stored).map(|stored| &stored.volume);
+    let Some(volume) = volume.filter(|volume| volume.is_tapped()) else { return Ok(found) };
+    let path = volume.path_on_disk(&found.path)?;
+    let target = to.and_then(|to| paths::resolve(&t.process, to).ok());
+    let target = target.and_then(|target| volume.path_on_disk(&target.path).ok());
+    let verb = if to.is_some() { "renames" } else { "removes" };
+    let mut change = Change::from(Step::Name(verb, &path));
+    change.other = target.as_deref();
+    let mut fate = volume.show(change);
+    volume.admit(&fate)?;
+    if fate.wait().await { paths::look_to_change(t, at).await } else { Ok(found) }
 }
 
 pub(crate) async fn remove(t: &Thread, at: At, flags: i32) -> Result {
-    let found = look_to_take(t, &at, "removes").await?;
+    let found = look_to_take(t, &at, None).await?;
     let node = found.existing()?;
     if flags != 0 {
         require(at.last() != b".", EINVAL)?;
@@ -248,7 +256,7 @@ pub(crate) async fn remove(t: &Thread, at: At, flags: i32) -> Result {
 /// The one flag is `RENAME_NOREPLACE`.
 pub(crate) async fn rename(t: &Thread, [from, to]: [At; 2], flags: i32) -> Result {
     let (source, target) =
-        (look_to_take(t, &from, "renames").await?, paths::resolve(&t.process, &to)?);
+        (look_to_take(t, &from, Some(&to)).await?, paths::resolve(&t.process, &to)?);
     let node = source.existing()?;
     require([&from, &to].iter().all(|at| !matches!(at.last(), b"" | b"." | b"..")), libc::EBUSY)?;
     require(flags == 0 || target.node.is_none(), EEXIST)?;
@@ -283,7 +291,9 @@ pub(crate) async fn link(t: &Thread, [from, to]: [At; 2], flags: i32) -> Result 
     require(node.stored().is_some_and(|own| own.volume == folder.volume), libc::EXDEV)?;
     let (from, to) =
         (folder.volume.path_on_disk(&source.path)?, folder.volume.path_on_disk(&target.path)?);
-    folder.volume.before(Step::Name("links", &to));
+    let mut change = Change::from(Step::Name("links", &to));
+    change.other = Some(&from);
+    folder.volume.announce(change)?;
     folder.volume.change(Some(events::DiskLink.pack()), &[], |disk| disk.hard_link(&from, &to))?;
     inotify::relinked(node);
     inotify::named(&folder, &target.path, node, libc::IN_CREATE);

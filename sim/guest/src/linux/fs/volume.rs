@@ -17,12 +17,14 @@ use starling_world::aim::{self, Step};
 use starling_world::disk::{Attributes, Disk, HandleId, Synced, Work};
 use starling_world::process::{self, MachineId, ProcessId};
 use starling_world::system;
+use starling_world::tap::{self, Change, Fate};
 
 use super::fifos::Fifo;
 use super::inotify::{self, Watchers};
 use super::mounts::Mount;
 use super::page_cache::PageCache;
 use super::{locks, status};
+use crate::linux::task::thread::Thread;
 use crate::linux::{Error, Result};
 
 /// Where the file system in memory is mounted. Its files have their whole paths in its model.
@@ -221,13 +223,29 @@ impl Volume {
         self
     }
 
-    /// Shows the tap the call that comes next. True if that has made it wait.
-    pub(crate) async fn tap(&self, step: Step<'_>) -> bool {
-        match &self.kind {
-            Kind::Disk => starling_world::tap::before(self.mounts.process, step).await,
-            Kind::Memory => false,
-            Kind::Shared(mount) => mount.id.tap(self.mounts.process, step).await,
+    /// Shows the tap the call that comes next.
+    pub(crate) fn show(&self, mut change: Change<'_>) -> Fate {
+        if self.is_memory() || !self.is_tapped() {
+            return Fate::default();
         }
+        change.task = Thread::current().and_then(|t| t.process.program.extras.task.clone());
+        tap::show(self.mounts.process, self.mount().map(|mount| mount.id), change)
+    }
+
+    pub(super) fn is_tapped(&self) -> bool {
+        tap::is_on(self.mounts.process)
+    }
+
+    /// Lets all faults act before a call that cannot wait. An error is the result of that call.
+    pub(super) fn announce(&self, change: Change<'_>) -> Result<&Self> {
+        let step = change.step;
+        self.admit(&self.show(change))?;
+        Ok(self.before(step))
+    }
+
+    /// Fails if the call that has this `fate` does.
+    pub(super) fn admit(&self, fate: &Fate) -> Result<()> {
+        if fate.fails { self.change(None, &[], |_| fate.result()) } else { Ok(()) }
     }
 
     /// Like [`with`](Self::with). The trace gets the `event` and the `payload`, or the error.
@@ -254,7 +272,7 @@ impl Volume {
         if !self.is_memory() {
             self.wait(Work::Sync).await;
             if let Some(handle) = handle {
-                self.tap(Step::Sync(handle)).await;
+                self.show(Step::Sync(handle).into()).wait().await;
                 self.before(Step::Sync(handle));
             }
             match self.mount() {

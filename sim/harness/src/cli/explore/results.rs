@@ -352,7 +352,7 @@ fn untested(Coverage { steps, outcomes, .. }: &Coverage) -> Option<&'static str>
     if steps.is_empty() && interrupt::has_come() {
         Some("the run without faults has not ended")
     } else if steps.is_empty() {
-        Some("the run has no step: no message between machines, and no sync, rename or unlink")
+        Some("the run has no step: no message between machines, and no change of a file")
     } else if outcomes.is_empty() {
         Some("none of the allowed faults fits a step")
     } else if !is_spare && outcomes.iter().all(|outcome| outcome.gap().is_some()) {

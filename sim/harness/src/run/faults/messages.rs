@@ -32,6 +32,10 @@ pub(super) struct Fate {
     pub(super) is_lost: bool,
     /// A call on a disk waits until this closes.
     pub(super) gate: Option<oneshot::Receiver<()>>,
+    /// That call fails.
+    pub(super) fails: bool,
+    /// A fault has begun at the step.
+    pub(super) has_fault: bool,
 }
 
 /// The step that an active fault has hit.
@@ -60,9 +64,10 @@ impl Overtaking {
 impl Faults {
     /// True if this module injects the fault at `place`.
     pub(super) fn hits_messages(&self, place: usize) -> bool {
-        let has_step = self.course().steps[place].is_some();
+        let step = self.course().steps[place].as_ref();
         self.common(place).map(FaultKind::kind).is_some_and(|kind| {
-            OF_REQUESTS.contains(&kind) || has_step && OF_MESSAGES.contains(&kind)
+            OF_REQUESTS.contains(&kind)
+                || step.is_some_and(|step| step.fails || OF_MESSAGES.contains(&kind))
         })
     }
 
@@ -85,7 +90,7 @@ impl Faults {
             }
             Some(&FaultKind::Overtaking { node, skipped }) => {
                 let is_own = step.machine == node.into() && seen.medium != Medium::Datagram;
-                if !is_own || !self.is_active(place) {
+                if !is_own || !seen.is_major() || !self.is_active(place) {
                     return false;
                 }
                 let mut state = lock(&self.state);
@@ -114,6 +119,7 @@ impl Faults {
                 direction.respond(http_response(*status).as_bytes());
             }
             (FaultKind::LossyDatagrams { .. }, _) => fate.is_lost = seen.medium == Medium::Datagram,
+            (FaultKind::FailingWrites { .. }, _) => fate.fails = true,
             (_, Some(direction)) => direction.stall(place),
             (_, None) => fate.gate = Some(wait),
         }
@@ -124,7 +130,9 @@ impl Faults {
 
     /// Returns when the fault at `place` has done what it is for.
     pub(super) async fn play_on_message(&self, place: usize, kind: Fault) {
-        if [Fault::ConnectionReset, Fault::LossyDatagrams, Fault::HttpError].contains(&kind) {
+        const INSTANT: [Fault; 4] =
+            [Fault::ConnectionReset, Fault::LossyDatagrams, Fault::HttpError, Fault::FailingWrites];
+        if INSTANT.contains(&kind) {
             return std::future::pending().await;
         }
         let (seen, at_ns) = loop {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use starling_world::disk::Disk;
-use starling_world::process::{MachineId, ProcessId};
-use starling_world::tap::{self, Tap, Wait, Write};
+use starling_world::process::ProcessId;
+use starling_world::tap::{self, Tap, Write};
 use starling_world::{machine, system, volume};
 
 use super::Faults;
@@ -52,12 +52,13 @@ impl<F: Fn(usize)> Watcher<F> {
         let (faults, mut fate) = (&self.faults, Fate::default());
         for (place, step) in faults.course().steps.iter().enumerate() {
             let is_due = match step {
-                Some(step) => Step { keeps: None, cuts: false, ..step.clone() } == seen.step,
+                Some(step) => step.is_at(&seen.step),
                 None => faults.is_waiting_for(place, seen),
             };
             if is_due && step.is_some() {
                 (self.begin)(place);
                 lock(&faults.cluster.steps).note_fault();
+                fate.has_fault = true;
             }
             if is_due && faults.hits_messages(place) && faults.is_active(place) {
                 faults.hit(place, seen, &mut fate);
@@ -79,12 +80,17 @@ impl<F: Fn(usize) + Send + Sync> Tap for Watcher<F> {
         self.reach(&seen);
     }
 
-    fn disk_call(&self, machine: MachineId, words: &str) -> Option<Wait> {
-        let cluster = &self.faults.cluster;
-        let seen = lock(&cluster.steps).disk_call(cluster, machine, words)?;
-        let gate = self.reach(&seen).gate?;
-        Some(Box::pin(async move {
-            gate.await.ok();
-        }))
+    fn call(&self, call: &tap::Call) -> tap::Fate {
+        let (cluster, mut result) = (&self.faults.cluster, tap::Fate::default());
+        let seen = lock(&cluster.steps).call(cluster, call);
+        let Some(seen) = seen else { return result };
+        let Fate { gate, fails, has_fault, .. } = self.reach(&seen);
+        (result.fails, result.has_fault) = (fails, has_fault);
+        if let Some(gate) = gate {
+            result.wait = Some(Box::pin(async move {
+                gate.await.ok();
+            }));
+        }
+        result
     }
 }

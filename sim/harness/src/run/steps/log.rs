@@ -10,6 +10,9 @@
 //!
 //! A shape that comes only a few times may still be from several places in the code. So it is
 //! picked once for each step that comes before it.
+//!
+//! Each call on a disk meets other files, so each is picked. Only those of replicas are merged,
+//! and those that a timer repeats.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher as _};
@@ -32,6 +35,10 @@ const VARIANTS_MAX: usize = 8;
 const OPERATIONS_MAX: usize = 64;
 /// A shape that comes more often is a poll or a loop.
 const FEW: u64 = 4;
+/// A trial ends after 10 s without anything new. A call in the second half of that is a timer's.
+const TIMER_NS: u64 = 5_000_000_000;
+/// So many of a timer's calls of one shape are picked.
+const TICKS_MAX: u64 = 3;
 
 #[derive(Default)]
 pub(super) struct Log {
@@ -41,8 +48,11 @@ pub(super) struct Log {
     pub(super) dropped: u64,
     pub(super) last_news_ns: u64,
     names: BTreeSet<u64>,
-    /// The place of each machine's last step.
+    /// The place of each machine's last step, and of its last [major](Seen::is_major) one.
     last: BTreeMap<Machine, usize>,
+    last_major: BTreeMap<Machine, usize>,
+    /// When steps have ceased to count.
+    end_ns: Option<u64>,
     /// The place of the first step after the last fault began.
     after_fault: usize,
 }
@@ -73,6 +83,15 @@ struct Row {
     partner: Option<usize>,
 }
 
+/// What tells apart the picked steps of one shape.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Variant<'a> {
+    /// The name of the step before a message.
+    After(Option<&'a str>),
+    /// The number of a call among those of its machine.
+    Call(u64),
+}
+
 impl Entry {
     pub(super) const fn new(label: Label) -> Self {
         Self {
@@ -96,6 +115,10 @@ impl Log {
         self.after_fault = self.rows.len();
     }
 
+    pub(super) fn end(&mut self) {
+        self.end_ns = Some(starling_world::now());
+    }
+
     /// Returns the place of the new step.
     pub(super) fn add(&mut self, stage: &Stage, seen: &Seen, entry: Entry) -> Option<usize> {
         let (step, place, now_ns) = (&seen.step, self.rows.len(), starling_world::now());
@@ -105,11 +128,16 @@ impl Log {
         }
         let roles = (role(step.machine, stage), step.to.map(|to| role(to, stage)));
         let name = hash((roles, &step.name, step.response));
-        if self.names.insert(name) {
-            self.last_news_ns = now_ns;
+        let mut previous = self.last.insert(step.machine, place);
+        if seen.is_major() {
+            let major = self.last_major.insert(step.machine, place);
+            // A line in a log file says nothing about the code that sends a message.
+            previous = if seen.call.is_some() { previous } else { major };
+            if self.names.insert(name) {
+                self.last_news_ns = now_ns;
+            }
         }
-        let previous =
-            self.last.insert(step.machine, place).map(|at| self.rows[at].taken.step.clone());
+        let previous = previous.map(|at| self.rows[at].taken.step.clone());
         let before = match seen.medium {
             Medium::Disk => previous.as_ref().map(|previous| &previous.name),
             Medium::Stream if entry.label.opaque_len.is_some() || !step.name.contains(' ') => {
@@ -134,6 +162,8 @@ impl Log {
             step: step.clone(),
             previous,
             medium: seen.medium,
+            call: seen.call,
+            is_in_start: false,
             undecoded: entry.undecoded,
             text: entry.label.text,
             connection: entry.connection,
@@ -166,27 +196,44 @@ impl Log {
         row.operation = hash((row.operation, hash_words(&protocol::operation(bytes))));
     }
 
-    /// The first step of each shape since the last fault began.
+    /// The steps that are picked, since the last fault began.
     pub(super) fn distinct(&self) -> Vec<Taken> {
         let (shapes, mut times) = (self.shapes(), BTreeMap::<u64, u64>::new());
-        for shape in &shapes {
+        let mut of_timers = BTreeSet::new();
+        for (Row { taken, .. }, shape) in self.rows.iter().zip(&shapes) {
             *times.entry(*shape).or_default() += 1;
+            if self.end_ns.is_some_and(|end_ns| taken.at_ns + TIMER_NS > end_ns) {
+                of_timers.insert(*shape);
+            }
         }
         let (mut all, mut places) = (Vec::<Taken>::new(), BTreeMap::new());
+        let mut calls = BTreeMap::<(Machine, u64), u64>::new();
         for (row, shape) in self.rows.iter().zip(shapes).skip(self.after_fault) {
-            let request = row.partner.filter(|_| row.taken.step.response);
-            let Taken { step, previous, .. } = &request.map_or(row, |at| &self.rows[at]).taken;
-            // What follows a response depends on the clients, and not on the code.
-            let is_of_code =
-                |one: &&Step| !one.response && matches!(step.machine, Machine::Node(_));
-            let before = previous.as_ref().filter(is_of_code).filter(|_| times[&shape] <= FEW);
-            let place = *places.entry((shape, before.map(|one| &one.name))).or_insert(all.len());
+            let variant = if row.taken.call.is_some() {
+                let count = calls.entry((row.taken.step.machine, shape)).or_default();
+                if *count < TICKS_MAX || !of_timers.contains(&shape) {
+                    *count += 1;
+                }
+                Variant::Call(*count)
+            } else {
+                Variant::After(self.cause(row).filter(|_| times[&shape] <= FEW))
+            };
+            let place = *places.entry((shape, variant)).or_insert(all.len());
             if place == all.len() {
                 all.push(Taken { shape, shape_times: times[&shape], ..row.taken.clone() });
             }
             all[place].times += 1;
         }
         all
+    }
+
+    /// The name of the step that has led to the message in `row`, or to its request.
+    fn cause<'a>(&'a self, row: &'a Row) -> Option<&'a str> {
+        let request = row.partner.filter(|_| row.taken.step.response);
+        let Taken { step, previous, .. } = &request.map_or(row, |at| &self.rows[at]).taken;
+        // What follows a response depends on the clients, and not on the code.
+        let is_of_code = |one: &&Step| !one.response && matches!(step.machine, Machine::Node(_));
+        previous.as_ref().filter(is_of_code).map(|one| one.name.as_str())
     }
 
     /// The hash of each row's shape.

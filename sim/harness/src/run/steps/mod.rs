@@ -10,17 +10,20 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use starling_world::process::MachineId;
-use starling_world::tap::{self, ConnectionId, Direction, Tap, Wait, Write};
+use starling_world::tap::{self, Action, ConnectionId, Direction, Tap, Write};
 
 use self::log::{Entry, Log};
 use self::protocol::{Label, Part, Reader};
 use super::{Cluster, lock};
 use crate::machine::{Machine, NodeNo};
 use crate::plan::step::Step;
-use crate::report::steps::{Medium, Taken};
+use crate::report::steps::{Call, Medium, Taken};
+use crate::text::shorten;
 
 /// No more of a request is kept for its copy.
 const REQUEST_BYTES_MAX: usize = 32 << 20;
+/// The longest text of a call on a disk. It has room for two long paths.
+const CALL_CHARS_MAX: usize = 300;
 
 /// The steps of one run.
 #[derive(Default)]
@@ -34,6 +37,8 @@ pub(crate) struct Steps {
     /// When the plan's times began, as long as steps count.
     start_ns: Option<u64>,
     counts: BTreeMap<(Machine, Option<Machine>, String, bool), u64>,
+    /// How often each machine has made a call with the same text.
+    texts: BTreeMap<(MachineId, String), u64>,
     /// The changes of each node's disk before that.
     old_changes: BTreeMap<MachineId, u64>,
     /// Only a trial has one.
@@ -82,6 +87,8 @@ pub(super) struct Seen {
     /// Its `after_writes` counts the writes before this one.
     pub(super) step: Step,
     pub(super) medium: Medium,
+    /// `None`: it is a message.
+    pub(super) call: Option<Call>,
     pub(super) direction: Option<Direction>,
     /// The repeatable request that it is, responds to, or falls into.
     pub(super) repeatable: Option<Arc<Repeatable>>,
@@ -94,10 +101,6 @@ impl Tap for Cluster {
     fn write(&self, write: &Write<'_>, send: &dyn Fn()) {
         lock(&self.steps).write(self, write);
         send();
-    }
-
-    fn disk_call(&self, _: MachineId, _: &str) -> Option<Wait> {
-        None
     }
 }
 
@@ -112,8 +115,9 @@ impl Steps {
         }
     }
 
-    pub(super) const fn end(&mut self) {
+    pub(super) fn end(&mut self) {
         self.start_ns = None;
+        self.log.iter_mut().for_each(Log::end);
     }
 
     /// When a step with a new name was last taken.
@@ -187,17 +191,52 @@ impl Steps {
     }
 
     /// The step of a node's call on its disk, if that counts.
-    pub(super) fn disk_call(
-        &mut self,
-        cluster: &Cluster,
-        id: MachineId,
-        words: &str,
-    ) -> Option<Seen> {
+    pub(super) fn call(&mut self, cluster: &Cluster, call: &tap::Call) -> Option<Seen> {
+        let id = call.machine;
         let machine = cluster.planned(id).filter(|machine| matches!(machine, Machine::Node(_)))?;
-        let text = crate::output::plain(words.as_bytes());
-        let label = Label { name: protocol::name_of(words), text, opaque_len: None };
-        let seen = self.seen(machine, None, &label.name, Medium::Disk);
+        let kind = match call.action {
+            Action::Create => Call::Create,
+            Action::Resize => Call::Resize(call.new_bytes),
+            Action::Write => Call::Write(call.new_bytes),
+            Action::Link => Call::Link,
+            Action::Rename => Call::Rename,
+            Action::Remove => Call::Remove,
+            Action::Sync => Call::Sync,
+            Action::Reply | Action::Succeed | Action::Fail | _ => Call::Result,
+        };
+        // A command that has changed nothing has nothing to lose.
+        if kind == Call::Result && !self.has_changed(id) {
+            return None;
+        }
+        let text = shorten(&crate::output::plain(call.text().as_bytes()), CALL_CHARS_MAX);
+        let label = Label { name: protocol::name_of(&call.name()), text, opaque_len: None };
+        let mut seen = self.seen(machine, None, &label.name, Medium::Disk);
+        seen.call = Some(kind);
+        if self.log.is_some() && self.start_ns.is_some() && kind != Call::Result {
+            seen.step.text = Some(self.numbered(id, &label.text)).filter(|own| *own != label.name);
+        }
+        seen.step.task = call.task.as_ref().map(|task| task.name.clone());
         self.count(cluster, id, seen, Entry::new(label))
+    }
+
+    /// Counts a call of the machine `id`, and tells it from earlier ones with the same `text`.
+    fn numbered(&mut self, id: MachineId, text: &str) -> String {
+        let count = self.texts.entry((id, text.to_owned())).or_default();
+        *count += 1;
+        let suffix = match (*count % 100, *count % 10) {
+            _ if *count == 1 => return text.to_owned(),
+            (11..=13, _) => "th",
+            (_, 1) => "st",
+            (_, 2) => "nd",
+            (_, 3) => "rd",
+            _ => "th",
+        };
+        format!("{text} for the {count}{suffix} time")
+    }
+
+    /// True if the disk of the machine `id` has changed since steps began to count.
+    fn has_changed(&self, id: MachineId) -> bool {
+        self.old_changes.get(&id) != Some(&tap::disk_changes(id))
     }
 
     fn take_conversation(&mut self, id: ConnectionId) -> Conversation {
@@ -232,10 +271,13 @@ impl Steps {
             after_writes: 0,
             cuts: false,
             keeps: None,
+            fails: false,
+            text: None,
+            task: None,
         };
         let request = self.latest_request(|request| request.repeatable.is_some());
         let repeatable = request.and_then(|request| request.repeatable.clone());
-        Seen { step, medium, direction: None, repeatable, place: None }
+        Seen { step, medium, call: None, direction: None, repeatable, place: None }
     }
 
     /// Counts and logs a step of the machine `id`, unless no run could fork before it.
@@ -254,8 +296,7 @@ impl Steps {
         if self.log.is_some() {
             let handled = self.latest_request(|one| one.has_handler && one.to == machine);
             entry.handler = handled.map(|request| request.name.clone());
-            let has_changed = self.old_changes.get(&id) != Some(&tap::disk_changes(id));
-            entry.unsynced = has_changed.then(|| tap::unsynced(id));
+            entry.unsynced = self.has_changed(id).then(|| tap::unsynced(id));
             seen.place = self.log.as_mut()?.add(cluster.stage(), &seen, entry);
         }
         Some(seen)
@@ -313,6 +354,11 @@ impl Repeatable {
 }
 
 impl Seen {
+    /// True for a message, a sync, a rename or a removal. Other steps only prepare those.
+    pub(super) fn is_major(&self) -> bool {
+        self.call.is_none_or(Call::can_wait)
+    }
+
     /// True for a repeatable request itself, and for its response.
     pub(super) fn is_repeatable(&self) -> bool {
         let both = self.repeatable.as_ref().zip(self.direction);

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use starling_guest::internal::{Child, has_started};
+use starling_guest::internal::{Child, Extras, has_started};
 use starling_world::net::divert::Mark;
 use starling_world::{process, system, time};
 use tokio::sync::{mpsc, oneshot};
@@ -63,7 +63,9 @@ impl Process {
                 && is_up
                 && !started.is_closed()
             {
-                started.send(Child::marked(tapped(program), is_reply, mark)).ok();
+                let mut program = tapped(program);
+                Extras::of(&mut program).has_result_steps = true;
+                started.send(Child::marked(program, is_reply, mark)).ok();
             }
         }
         std::future::pending().await

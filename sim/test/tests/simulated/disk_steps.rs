@@ -1,0 +1,126 @@
+//! `explore` at the calls that change a disk.
+
+use super::Project;
+
+/// A `test` that may leave /data/f empty, under these `faults`.
+fn boxed(test: &str, faults: &str) -> Project {
+    let project = Project::new(&format!(
+        r#"
+services:
+  box: {{ command: sleep infinity, files: {{ /data/f: "old\n" }} }}
+scripts:
+  test: {{ service: box, command: sh test.sh, when: during_and_after }}
+  audit: {{ service: box, command: "sh -c 'grep -q . /data/f || ! echo EMPTY'", explore: false }}
+ready_timeout: 2s
+faults: [{faults}]"#
+    ));
+    project.write("test.sh", &format!("cd; {test}"));
+    project
+}
+
+const CAREFUL: &str = "echo new > t && sync t && mv t f";
+
+#[test]
+fn a_fault_can_follow_each_change_and_the_end_of_a_command() {
+    for (test, faults, sentence) in [
+        ("echo new > f; sync f", "crash", "box dies after it truncates /data/f, before it writes"),
+        ("sed -i s/old/new/ f", "power_loss", "its files right after its command has ended"),
+        ("echo new > t; sync t; rm f; ln t f; rm t", "crash", "before it links /data/f to /data/t"),
+        (
+            "for text in 1 2 3 4 5 6 '' 8; do echo $text > t; sync t; mv t f; done",
+            "crash",
+            "before it creates /data/t for the 8th time",
+        ),
+        (
+            "echo new > t; sync t; mv t f",
+            "disk_full",
+            "the disk is full when box writes to /data/t",
+        ),
+        ("echo new > t; sync t; mv t f", "failing_writes", "gets an I/O error when it writes to"),
+        (
+            "echo new > t; sync t || : > f",
+            "failing_fsync",
+            "gets an I/O error when it syncs /data/t",
+        ),
+        (
+            "echo new > t; sync t; mv t f || : > f",
+            "failing_writes",
+            "it renames /data/t to /data/f",
+        ),
+        (
+            "perl -e 'open F, \">t\"; syswrite F, \"\\n\\n\\nx\" or die' && mv t f",
+            "disk_full",
+            "cuts a write short when box writes to /data/t",
+        ),
+    ] {
+        let text = boxed(test, faults).expect("explore -v", 1, &["EMPTY"]);
+        assert!(text.split_once("\nfailed ").unwrap().1.contains(sentence), "{text}");
+        assert!(!text.contains("unstable"), "{text}");
+    }
+}
+
+#[test]
+fn a_careful_rename_passes_under_all_faults_of_a_disk() {
+    let faults = "crash, power_loss, disk_full, failing_writes, failing_fsync";
+    boxed(CAREFUL, faults).expect("explore", 0, &["0 left out; all tried; none fails"]);
+    let parts = ["no service has: disk_full, failing_fsync, failing_writes"];
+    boxed(CAREFUL, "crash, power_loss").expect("explore", 0, &parts);
+}
+
+#[test]
+fn long_runs_of_writes_and_long_traces_are_sampled_unless_all_steps_are_asked_for() {
+    let project = boxed("seq 20 | while read n; do echo $n; done >> log", "crash, -first_start");
+    let parts = ["5 steps, ", "16 disk calls that are not in the sample", "16 unsampled steps"];
+    project.expect("explore", 0, &parts);
+    project.expect("explore --all-steps", 0, &["21 steps, ", "all tried"]);
+    // One fault is enough to see the steps.
+    let project = boxed("seq 150 | while read n; do echo $n > a; done; rm a", "crash");
+    let parts = ["steps      200 different", "box: removes /data/a", "box: ends"];
+    project.expect("explore -v --shard 1/999", 0, &parts);
+}
+
+#[test]
+fn only_the_first_calls_of_a_timer_are_steps() {
+    let project = Project::new(
+        "
+services:
+  box: { command: \"sh -c 'while sleep 0.5; do echo >> /data/beat; done'\" }
+scripts: { test: 'true' }
+faults: [crash, -first_start]",
+    );
+    project.expect("explore", 0, &["more steps like `writes to /data/beat` on box", "4 steps, "]);
+}
+
+#[test]
+fn one_client_is_one_process_and_a_fault_can_follow_its_reply() {
+    let project = Project::new(
+        "
+services:
+  box: { command: sleep infinity }
+workload:
+  service: box
+  clients: 1
+  strict: true
+  model: set
+  command: flock -n /data/lock sh store.sh
+faults: ['${FAULTS:-none}']
+duration: 20s",
+    );
+    let store = |sync: &str| {
+        format!(
+            r#"cd; touch set; sync set
+while read -r line; do
+  case $line in
+    *'"add"'*) value=${{line#*'"value":'}}; echo "${{value%%[,\}}]*}}" >> set; {sync}
+               echo '{{"status": "ok"}}';;
+    *) echo "{{\"status\": \"ok\", \"value\": [$(paste -sd, set)]}}";;
+  esac
+done"#
+        )
+    };
+    project.write("store.sh", &store("sync set"));
+    project.expect("sweep --seeds 1..3", 0, &[]);
+    project.expect("FAULTS=power_loss explore", 0, &[]);
+    project.write("store.sh", &store(""));
+    project.expect("FAULTS=power_loss explore -v", 1, &["right after its command has replied"]);
+}
