@@ -205,6 +205,8 @@ pub(crate) struct Process {
     pub(crate) node: NodeId,
     paused: bool,
     pub(crate) stop_asked: bool,
+    /// The signal that stands for that request, if the harness has chosen one.
+    pub(crate) stop_signal: Option<i32>,
     pub(crate) stop_waiters: Waiters,
     pub(crate) kills: Kills,
 }
@@ -320,6 +322,7 @@ impl World {
             node,
             paused: false,
             stop_asked: false,
+            stop_signal: None,
             stop_waiters: Waiters::default(),
             kills: Kills::default(),
         });

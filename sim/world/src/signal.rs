@@ -4,6 +4,7 @@
 use std::future::poll_fn;
 use std::task::Poll;
 
+use crate::process::MachineId;
 use crate::world;
 
 /// Waits until this process is asked to stop, by SIGTERM or Ctrl-C. An earlier request counts too.
@@ -29,4 +30,20 @@ pub async fn shutdown() -> std::io::Result<()> {
     })
     .await;
     Ok(())
+}
+
+/// Makes a request to stop reach the current program of `machine` as the signal `number`.
+#[doc(hidden)]
+pub fn choose(machine: MachineId, number: i32) {
+    world::with(|w| {
+        if let Some(running) = &mut w.machine_mut(machine).process {
+            running.stop_signal = Some(number);
+        }
+    });
+}
+
+/// The signal that was [chosen](choose) for the calling process.
+#[doc(hidden)]
+pub fn chosen() -> Option<i32> {
+    world::with(|w| w.machine(w.current().machine).process.as_ref()?.stop_signal)
 }

@@ -67,7 +67,9 @@ async fn stop_when_asked(machine: &Rc<Machine>, pre_stop: Vec<Program>, within: 
         rest(machine).await;
     }
     machine.is_stopping.set(true);
-    machine.process(machine.main_id()).inspect(|main| signals::send(main, main.stop_signal()));
+    if let Some(main) = machine.process(machine.main_id()) {
+        signals::send(&main, signal::chosen().unwrap_or(main.stop_signal()));
+    }
     time::sleep(within).await;
     if is_trusted() {
         rest(machine).await;

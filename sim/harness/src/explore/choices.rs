@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::machine::{Machine, NodeNo};
+use crate::plan::fault::{SIGNALS, signal_name};
 use crate::plan::rows::Fault;
 use crate::plan::step::{Keeps, Step, Surroundings};
 use crate::plan::{self, At, FaultKind, Plan};
@@ -66,6 +67,7 @@ pub(crate) fn of<P: Plan>(subject: &dyn Exploring<P>, plan: &P, steps: &[Taken])
             Medium::Datagram => chooser.loss(),
             Medium::Disk => {
                 chooser.disk_errors();
+                chooser.signals();
                 if taken.call.is_some_and(Call::can_wait) {
                     chooser.races();
                 }
@@ -138,6 +140,18 @@ impl<P: Plan> Chooser<'_, P> {
         if let Some(node) = self.allowed(Fault::FailingWrites, &own) {
             let step = Step { fails: true, ..step.clone() };
             self.add("I/O error", FaultKind::FailingWrites { node, count: 1 }, step, 1);
+        }
+    }
+
+    fn signals(&mut self) {
+        let step = &self.taken.step;
+        if self.taken.call != Some(Call::Result)
+            && let Some(node) = self.allowed(Fault::Signal, &[Some(step.machine)])
+        {
+            for number in SIGNALS {
+                let what = FaultKind::Signal { node, number };
+                self.add(signal_name(number), what, step.clone(), HELD_MS);
+            }
         }
     }
 

@@ -11,8 +11,9 @@ use crate::report::steps::{Taken, Undecoded};
 use crate::subject::Exploring;
 
 /// The kinds that can hit a step.
-const EXPLORED: [Fault; 12] = [
+const EXPLORED: [Fault; 13] = [
     Fault::Crash,
+    Fault::Signal,
     Fault::PowerLoss,
     Fault::DiskFull,
     Fault::FailingWrites,

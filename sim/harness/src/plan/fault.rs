@@ -214,6 +214,18 @@ fn check_status(status: u32) -> Result<(), String> {
     if is_error { Ok(()) } else { Err(format!("has the status {status}: use 400 to 599")) }
 }
 
+/// SIGINT and SIGTERM.
+pub(crate) const SIGNALS: [u32; 2] = [2, 15];
+
+pub(crate) const fn signal_name(number: u32) -> &'static str {
+    if number == SIGNALS[0] { "SIGINT" } else { "SIGTERM" }
+}
+
+fn check_signal(number: u32) -> Result<(), String> {
+    let why = || format!("has the signal {number}: use 2 for SIGINT, or 15 for SIGTERM");
+    if SIGNALS.contains(&number) { Ok(()) } else { Err(why()) }
+}
+
 /// The type of a field of a fault.
 #[doc(hidden)]
 pub trait Field {

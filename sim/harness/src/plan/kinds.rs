@@ -798,6 +798,21 @@ enum Later {
             FaultKind::SocketErrors { node: d.node, share_ppm }
         },
     },
+    /// The program gets SIGINT or SIGTERM, and starts again once it has ended. If it still runs
+    /// when the fault ends, it is killed.
+    Signal {
+        /// The node.
+        node: NodeNo,
+        /// 2 for SIGINT, or 15 for SIGTERM.
+        number: u32,
+    } = Row {
+        name: "signal",
+        words: |n| format!("{} gets {}", n.one(node), signal_name(*number)),
+        check: check_signal(*number),
+        usual: false,
+        needs: Node,
+        draw: |d| FaultKind::Signal { node: d.node, number: d.die.pick(&super::fault::SIGNALS) },
+    },
 }
 
 } } }

@@ -9,7 +9,7 @@
 pub(crate) mod aim;
 pub(crate) mod date;
 pub mod draw;
-mod fault;
+pub(crate) mod fault;
 mod kinds;
 pub(crate) mod rows;
 pub(crate) mod step;

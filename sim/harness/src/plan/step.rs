@@ -4,6 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::fault::signal_name;
 use super::rows::Fault;
 use super::{At, FaultKind, Stage, is_default};
 use crate::machine::Machine;
@@ -226,6 +227,9 @@ impl Step {
             FaultKind::FailingWrites { .. } if !self.fails => return None,
             FaultKind::FailingWrites { .. } | FaultKind::FailingFsync { .. } => {
                 format!("{who} gets an I/O error when it {call}")
+            }
+            FaultKind::Signal { number, .. } => {
+                format!("{who} gets {} while it {call}", signal_name(*number))
             }
             _ => return None,
         })

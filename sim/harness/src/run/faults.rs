@@ -129,6 +129,7 @@ impl Injection {
             Some(kind) if self.faults.hits_messages(place) => {
                 return self.faults.play_on_message(place, kind.kind()).await;
             }
+            Some(FaultKind::Signal { node, .. }) => return self.faults.until_stopped(*node).await,
             Some(kind) => self.faults.play(place, kind).await,
             None => self.own().play(place).await,
         }
@@ -333,6 +334,8 @@ impl Faults {
             FaultKind::Crash { node } | FaultKind::Away { node } => {
                 self.set_down(place, &[*node], Death::Kill, begins);
             }
+            FaultKind::Signal { node, number } if begins => self.signal(place, *node, *number),
+            FaultKind::Signal { node, .. } => self.end_signal(place, *node),
             FaultKind::CrashMinority { nodes } | FaultKind::FullRestart { order: nodes, .. } => {
                 self.set_down(place, nodes, Death::Kill, begins);
             }

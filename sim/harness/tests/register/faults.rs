@@ -119,7 +119,7 @@ fn signs(name: &str) -> &'static [&'static str] {
         "duplicate_request" => &["request_duplicated"],
         "overtaking" => &["step_overtaken"],
         "crash" | "away" | "crash_minority" | "full_restart" => &["process_kill"],
-        "rolling_restart" => &["process_stop_asked"],
+        "rolling_restart" | "signal" => &["process_stop_asked"],
         "upgrade" => &["node_upgraded"],
         "rollback" => &["node_rolled_back"],
         "power_loss" => &["power_loss"],

@@ -124,3 +124,25 @@ done"#
     project.write("store.sh", &store(""));
     project.expect("FAULTS=power_loss explore -v", 1, &["right after its command has replied"]);
 }
+
+#[test]
+fn a_service_gets_each_signal_at_its_steps() {
+    let project = Project::new(
+        r#"
+services:
+  box: { command: sh box.sh, files: { /data/f: old }, environment: [BAD] }
+scripts:
+  test: { service: box, command: "sh -c 'echo > /data/log'" }
+  audit: { service: box, command: grep -q old /data/f, explore: false }
+ready_timeout: 2s
+faults: [signal]"#,
+    );
+    project.write("box.sh", "trap ': > /data/f; exit' $BAD; while :; do sleep 1; done");
+    project.expect("BAD=HUP explore", 0, &["none fails"]);
+    for (bad, good) in [("INT", "TERM"), ("TERM", "INT")] {
+        let text = project.expect(&format!("BAD={bad} explore"), 1, &[]);
+        let failed = text.split_once("\nfailed ").unwrap().1;
+        assert!(failed.contains(&format!("box gets SIG{bad} while it writes to /data/log")));
+        assert!(!failed.contains(good), "{text}");
+    }
+}

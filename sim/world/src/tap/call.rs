@@ -157,6 +157,8 @@ pub struct Fate {
     pub wait: Option<Wait>,
     /// The call fails with EIO, and has no effect.
     pub fails: bool,
+    /// All processes of the [`Task`] get this signal, and the call goes on.
+    pub signal: Option<i32>,
     /// A fault has begun at the call.
     pub has_fault: bool,
 }

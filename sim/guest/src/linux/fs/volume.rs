@@ -24,6 +24,7 @@ use super::inotify::{self, Watchers};
 use super::mounts::Mount;
 use super::page_cache::PageCache;
 use super::{locks, status};
+use crate::linux::task::signals;
 use crate::linux::task::thread::Thread;
 use crate::linux::{Error, Result};
 
@@ -225,11 +226,19 @@ impl Volume {
 
     /// Shows the tap the call that comes next.
     pub(crate) fn show(&self, mut change: Change<'_>) -> Fate {
-        if self.is_memory() || !self.is_tapped() {
+        let Some(t) = Thread::current().filter(|_| !self.is_memory() && self.is_tapped()) else {
             return Fate::default();
+        };
+        change.task.clone_from(&t.process.program.extras.task);
+        let fate = tap::show(self.mounts.process, self.mount().map(|mount| mount.id), change);
+        if let Some(signal) = fate.signal {
+            // As Ctrl-C does in a terminal.
+            let all = t.process.machine.processes();
+            for process in all.iter().filter(|one| one.program.extras.task.is_some()) {
+                signals::send(process, signal);
+            }
         }
-        change.task = Thread::current().and_then(|t| t.process.program.extras.task.clone());
-        tap::show(self.mounts.process, self.mount().map(|mount| mount.id), change)
+        fate
     }
 
     pub(super) fn is_tapped(&self) -> bool {

@@ -88,6 +88,7 @@ impl Faults {
             | FaultKind::WipedDisk { .. }
             | FaultKind::NewAddress { .. }
             | FaultKind::Crash { .. }
+            | FaultKind::Signal { .. }
             | FaultKind::PowerLoss { .. }
             | FaultKind::Away { .. }
             | FaultKind::CrashMinority { .. }

@@ -34,6 +34,8 @@ pub(super) struct Fate {
     pub(super) gate: Option<oneshot::Receiver<()>>,
     /// That call fails.
     pub(super) fails: bool,
+    /// The task that makes that call gets this signal.
+    pub(super) signal: Option<i32>,
     /// A fault has begun at the step.
     pub(super) has_fault: bool,
 }
@@ -68,6 +70,7 @@ impl Faults {
         self.common(place).map(FaultKind::kind).is_some_and(|kind| {
             OF_REQUESTS.contains(&kind)
                 || step.is_some_and(|step| step.fails || OF_MESSAGES.contains(&kind))
+                || kind == Fault::Signal && step.is_some_and(|step| step.task.is_some())
         })
     }
 
@@ -120,6 +123,7 @@ impl Faults {
             }
             (FaultKind::LossyDatagrams { .. }, _) => fate.is_lost = seen.medium == Medium::Datagram,
             (FaultKind::FailingWrites { .. }, _) => fate.fails = true,
+            (FaultKind::Signal { number, .. }, _) => fate.signal = Some(number.cast_signed()),
             (_, Some(direction)) => direction.stall(place),
             (_, None) => fate.gate = Some(wait),
         }
@@ -130,8 +134,13 @@ impl Faults {
 
     /// Returns when the fault at `place` has done what it is for.
     pub(super) async fn play_on_message(&self, place: usize, kind: Fault) {
-        const INSTANT: [Fault; 4] =
-            [Fault::ConnectionReset, Fault::LossyDatagrams, Fault::HttpError, Fault::FailingWrites];
+        const INSTANT: [Fault; 5] = [
+            Fault::ConnectionReset,
+            Fault::LossyDatagrams,
+            Fault::HttpError,
+            Fault::FailingWrites,
+            Fault::Signal,
+        ];
         if INSTANT.contains(&kind) {
             return std::future::pending().await;
         }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use starling_world::{disk, machine, time};
+use starling_world::{disk, machine, signal, system, time};
 
 use crate::effect::{Disturbance, Effect};
 use crate::machine::{Machine, NodeNo};
@@ -83,13 +83,31 @@ impl Faults {
     async fn restart_in_turn(&self, place: usize, nodes: &[NodeNo], pause: Duration) {
         for node in nodes {
             self.take_down(place, *node, Death::Stop);
-            while machine::is_running(self.cluster.node_machine(*node)) {
-                time::sleep(LOOK).await;
-            }
+            self.until_stopped(*node).await;
             time::sleep(pause).await;
             self.bring_up(place, *node);
             time::sleep(pause).await;
         }
+    }
+
+    pub(super) async fn until_stopped(&self, node: NodeNo) {
+        while machine::is_running(self.cluster.node_machine(node)) {
+            time::sleep(LOOK).await;
+        }
+    }
+
+    /// Asks `node` to stop, by the signal with this `number`.
+    pub(super) fn signal(&self, place: usize, node: NodeNo, number: u32) {
+        signal::choose(self.cluster.node_machine(node), number.cast_signed());
+        self.take_down(place, node, Death::Stop);
+    }
+
+    /// A node that is left stopping would go down after the faults, so this kills it.
+    pub(super) fn end_signal(&self, place: usize, node: NodeNo) {
+        let machine = self.cluster.node_machine(node);
+        system::stop_intercepting_kills(machine);
+        machine::kill_process(machine);
+        self.bring_up(place, node);
     }
 
     /// Takes `node` down for the fault at `place`.

@@ -84,8 +84,8 @@ impl<F: Fn(usize) + Send + Sync> Tap for Watcher<F> {
         let (cluster, mut result) = (&self.faults.cluster, tap::Fate::default());
         let seen = lock(&cluster.steps).call(cluster, call);
         let Some(seen) = seen else { return result };
-        let Fate { gate, fails, has_fault, .. } = self.reach(&seen);
-        (result.fails, result.has_fault) = (fails, has_fault);
+        let Fate { gate, fails, signal, has_fault, .. } = self.reach(&seen);
+        (result.fails, result.signal, result.has_fault) = (fails, signal, has_fault);
         if let Some(gate) = gate {
             result.wait = Some(Box::pin(async move {
                 gate.await.ok();
