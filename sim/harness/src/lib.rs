@@ -112,7 +112,7 @@ pub mod internal {
     pub use crate::page::sequence::Decoded;
     pub use crate::plan::aim::Aim;
     pub use crate::plan::date::Date;
-    pub use crate::plan::step::Step;
+    pub use crate::plan::step::{Class, Step};
     #[cfg(madsim)]
     pub use crate::run::http::decode as decode_http;
     #[cfg(madsim)]

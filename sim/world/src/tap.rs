@@ -7,6 +7,7 @@
 mod call;
 
 use std::future::Future;
+use std::hash::{DefaultHasher, Hasher as _};
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -87,6 +88,14 @@ pub fn unsynced(machine: MachineId) -> Unsynced {
 /// The number of changes of the disk of `machine` so far.
 pub fn disk_changes(machine: MachineId) -> u64 {
     world::with(|w| w.machines[machine.0 as usize].disk.changes())
+}
+
+/// A hash of what programs see on the disk of `machine` and on its volumes.
+pub fn disk_state(machine: MachineId) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    world::with(|w| w.machines[machine.0 as usize].disk.hash_visible(&mut hasher));
+    volume::edit_all(machine, |disk| disk.hash_visible(&mut hasher));
+    hasher.finish()
 }
 
 /// True if a tap looks at the calls of `process`.

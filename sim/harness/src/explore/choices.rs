@@ -36,6 +36,26 @@ pub(crate) struct Choice {
 }
 
 impl Choice {
+    /// True if a probe can find out which state it leaves. After an error or a signal, a service
+    /// goes on with what it has in memory.
+    pub(crate) fn has_state(&self) -> bool {
+        let is_death = [Fault::Crash, Fault::PowerLoss].contains(&self.fault.what.kind());
+        self.step.to.is_none() && (is_death || self.step.task.is_some())
+    }
+
+    /// Of faults that leave the same state, the one with the least rank stands for all. That is the
+    /// one that people can repeat most easily.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "no other kind has a state")]
+    pub(crate) const fn rank(&self) -> u8 {
+        match self.fault.what {
+            FaultKind::Crash { .. } => 0,
+            FaultKind::DiskFull { room_bytes: 0, .. } => 1,
+            FaultKind::FailingWrites { .. } | FaultKind::Signal { .. } => 2,
+            FaultKind::PowerLoss { .. } if self.step.keeps.is_some() => 3,
+            _ => 4,
+        }
+    }
+
     /// True if another fault nearby most often has the same outcome, so that this one can come
     /// last. A kill after a message is much like one before the next, for one.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the others depend only on their step")]

@@ -30,7 +30,7 @@ impl Outcome {
     /// Why the fault is left out. `None`: it was tried.
     pub(crate) const fn gap(self) -> Option<&'static str> {
         match self {
-            Self::Passed | Self::Failed | Self::Known | Self::Inconclusive => None,
+            Self::Passed | Self::Failed | Self::Known | Self::Alike | Self::Inconclusive => None,
             Self::NotBegun => Some("could not begin"),
             Self::OtherShard => Some("in other shards"),
             Self::Untried => Some("not reached"),
@@ -54,7 +54,9 @@ impl Tally {
         let mut tally = Self::default();
         for outcome in outcomes {
             match outcome {
-                Outcome::Passed | Outcome::Failed | Outcome::Known => tally.checked += 1,
+                Outcome::Passed | Outcome::Failed | Outcome::Known | Outcome::Alike => {
+                    tally.checked += 1
+                }
                 Outcome::Inconclusive => tally.inconclusive += 1,
                 Outcome::NotBegun | Outcome::OtherShard | Outcome::Untried => tally.left_out += 1,
             }

@@ -11,6 +11,7 @@
 //! The idea is that of Rainmaker (Chen et al., NSDI 2023), Sieve (Sun et al., OSDI 2022) and
 //! ACIDRain (Warszawski and Bailis, SIGMOD 2017).
 
+mod alike;
 pub(crate) mod choices;
 pub(crate) mod coverage;
 pub(crate) mod first_start;

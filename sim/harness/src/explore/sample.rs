@@ -54,8 +54,8 @@ fn within_runs(steps: &[Taken]) -> BTreeSet<usize> {
         if matches!(call, Some(Call::Write(_))) {
             open.entry((step.machine, &step.name)).or_default().push(place);
         } else {
-            let ended = open.extract_if(.., |(machine, _), _| *machine == step.machine);
-            runs.extend(ended.map(|(_, run)| run));
+            let own = Vec::from_iter(open.keys().filter(|key| key.0 == step.machine).copied());
+            runs.extend(own.iter().filter_map(|key| open.remove(key)));
         }
     }
     let mut dropped = BTreeSet::new();

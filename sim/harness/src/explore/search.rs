@@ -1,7 +1,9 @@
 //! Runs a trial once for each fault, forked at the step of that fault.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use super::alike::{Decision, States};
 use super::choices::{self, Choice};
 use super::coverage::{Coverage, counted};
 use super::first_start::Wanted;
@@ -10,6 +12,7 @@ use super::{caused, sample};
 use crate::output::Status;
 use crate::page::sequence::Outcome;
 use crate::plan::Plan;
+use crate::plan::step::Class;
 use crate::report::steps::{Doubt, Taken, TestResult};
 use crate::report::{Report, Verdict};
 use crate::runner::{Runner, SearchError};
@@ -20,6 +23,10 @@ use crate::sweep::trunk::{Branch, Order, Trunk};
 /// The most branches of one run of a trial. Each run costs less than one of them.
 const BRANCHES_MAX: usize = 16;
 
+/// So many faults are probed and checked before the next, so that a search with a time limit comes
+/// to verdicts.
+const PROBES_MAX: usize = 512;
+
 /// A fault with the name of its run, such as `17`, or `17-4` for a second one.
 type Named = (String, Choice);
 
@@ -27,7 +34,7 @@ pub(crate) struct Settings {
     pub(crate) jobs: usize,
     /// After each fault, it also tries all at the steps that this one causes.
     pub(crate) has_second_faults: bool,
-    /// It tries each call on a disk, and not a sample.
+    /// It runs each fault at each call on a disk: it neither samples calls nor merges faults.
     pub(crate) has_all_steps: bool,
     pub(crate) time_budget: Option<Duration>,
     pub(crate) fail_fast: bool,
@@ -39,6 +46,9 @@ pub(crate) struct Settings {
 pub(crate) trait Results<P> {
     /// Adds the run of a branch.
     fn add(&mut self, name: &str, plan: P, report: Report) -> Result<Outcome, SearchError>;
+
+    /// Notes a fault that leaves the same state as the `other`, which has this `outcome`.
+    fn add_alike(&mut self, name: &str, sentence: &str, other: &str, outcome: Outcome);
 
     /// Notes a fault whose test has no verdict.
     fn note_doubt(&mut self, name: &str, sentence: &str, doubt: Doubt);
@@ -105,7 +115,7 @@ impl<'a, S: Subject, R: Results<S::Plan>> Search<'a, S, R> {
         let own = Vec::from_iter((0..coverage.choices.len()).filter(|at| is_own(*at)));
         let named = |at: &usize| ((at + 1).to_string(), coverage.choices[*at].clone());
         let first = Vec::from_iter(own.iter().map(named));
-        let outcomes = self.try_all(trial, &first, "faults")?;
+        let outcomes = self.try_distinct(trial, &first)?;
         let mut passed = Vec::new();
         for ((place, outcome), fault) in own.into_iter().zip(outcomes).zip(first) {
             coverage.outcomes[place] = outcome;
@@ -189,6 +199,77 @@ impl<'a, S: Subject, R: Results<S::Plan>> Search<'a, S, R> {
         Ok(self.runner.run_all(vec![plan.clone()], 1)?.remove(0))
     }
 
+    /// Runs `plan` with each of `faults`, but once for those that leave the same state.
+    fn try_distinct(
+        &mut self,
+        plan: &S::Plan,
+        faults: &[Named],
+    ) -> Result<Vec<Outcome>, SearchError> {
+        let (mut outcomes, mut known) = (vec![None; faults.len()], States::default());
+        let mut order = Vec::from_iter(0..faults.len());
+        order.sort_by_key(|at| faults[*at].1.has_neighbour());
+        for part in order.chunks(PROBES_MAX) {
+            let (states, mut waiting) = (self.probe(plan, faults, part)?, part.to_vec());
+            waiting.sort_by_key(|at| (faults[*at].1.rank(), *at));
+            while !waiting.is_empty() {
+                let mut due = Vec::new();
+                for place in std::mem::take(&mut waiting) {
+                    let class = Class::of(&faults[place].1.fault.what);
+                    let decide = |state: &u64| known.decide(place, (*state, class), &outcomes);
+                    match states.get(&place).map_or(Decision::Run, decide) {
+                        Decision::Run => due.push(place),
+                        Decision::Wait => waiting.push(place),
+                        Decision::Like(other) => {
+                            let outcome = outcomes[other].unwrap_or(Outcome::Untried);
+                            let own = self.adopt(&faults[place], &faults[other], outcome);
+                            outcomes[place] = Some(own);
+                        }
+                    }
+                }
+                due.sort_unstable();
+                let runs = Vec::from_iter(due.iter().map(|at| faults[*at].clone()));
+                for (place, outcome) in due.into_iter().zip(self.try_all(plan, &runs, "faults")?) {
+                    outcomes[place] = Some(outcome);
+                }
+            }
+        }
+        Ok(outcomes.into_iter().map(|outcome| outcome.unwrap_or(Outcome::Untried)).collect())
+    }
+
+    /// The outcome of a fault that leaves the same state as the `other`, which has had `outcome`.
+    fn adopt(&mut self, (name, choice): &Named, other: &Named, outcome: Outcome) -> Outcome {
+        if let Some(why) = outcome.gap() {
+            self.results.skip(name, &choice.sentence, why);
+            return outcome;
+        }
+        self.results.add_alike(name, &choice.sentence, &other.0, outcome);
+        if matches!(outcome, Outcome::Failed | Outcome::Known) { Outcome::Alike } else { outcome }
+    }
+
+    /// The states that the `faults` at these `places` leave, as far as that can be known.
+    fn probe(
+        &mut self,
+        plan: &S::Plan,
+        faults: &[Named],
+        places: &[usize],
+    ) -> Result<BTreeMap<usize, u64>, SearchError> {
+        let mut places = Vec::from_iter(places.iter().copied());
+        // A second fault may also depend on what is not synced yet.
+        let may_merge = !self.settings.has_second_faults && !self.settings.has_all_steps;
+        places.retain(|at| may_merge && faults[*at].1.has_state());
+        places.sort_unstable();
+        let (mut states, all) = (BTreeMap::new(), places.len());
+        if all > 1 {
+            let batches = Vec::from_iter(places.chunks(all.div_ceil(self.settings.jobs)));
+            self.fork(plan, faults, (&batches, true), |this, place, report| {
+                states.extend(report.state.map(|state| (place, state)));
+                let done = states.len();
+                this.status.update(|| format!("compared   what {done} of {all} faults leave"));
+            })?;
+        }
+        Ok(states)
+    }
+
     /// Runs `plan` with each of `faults`. `title` says what they are.
     ///
     /// A user may give up after an error, or try again. Trying again can repair damage that an
@@ -270,29 +351,47 @@ impl<'a, S: Subject, R: Results<S::Plan>> Search<'a, S, R> {
     ) -> Result<Vec<usize>, SearchError> {
         let mut left = Vec::from_iter(0..faults.len());
         left.sort_by_key(|at| faults[*at].1.has_neighbour());
-        let branching = self.runner.subject.branching().filter(|_| self.may_go_on());
-        let Some((mut trunk, branching)) = self.trunk.take().zip(branching) else {
-            return Ok(left);
-        };
         let size = faults.len().div_ceil(self.settings.jobs).clamp(1, BRANCHES_MAX);
-        let mut batches = Vec::from_iter(left.chunks(size).map(<[usize]>::to_vec));
-        batches.iter_mut().for_each(|places| places.sort_unstable());
+        let mut sorted = left.clone();
+        sorted.chunks_mut(size).for_each(<[usize]>::sort_unstable);
+        let batches = Vec::from_iter(sorted.chunks(size));
+        self.fork(plan, faults, (&batches, false), |this, place, report| {
+            // A process that has died may have met a limit that only branches have.
+            if !report.digest.is_empty() {
+                left.retain(|other| *other != place);
+                note(this, place, report);
+            }
+        })?;
+        Ok(left)
+    }
+
+    /// Runs `plan` once for each of the `batches`, and forks it for the faults at these places.
+    /// Without a shared start it does nothing.
+    fn fork(
+        &mut self,
+        plan: &S::Plan,
+        faults: &[Named],
+        (batches, are_probes): (&[&[usize]], bool),
+        mut note: impl FnMut(&mut Self, usize, Report),
+    ) -> Result<(), SearchError> {
+        let branching = self.runner.subject.branching().filter(|_| self.may_go_on());
+        let Some((mut trunk, branching)) = self.trunk.take().zip(branching) else { return Ok(()) };
+        let branch = |at: &usize| {
+            let Choice { fault, step, fork_ns, .. } = faults[*at].1.clone();
+            Branch { fault, step, fork_ns, is_probe: are_probes }
+        };
         let orders = Vec::from_iter(batches.iter().map(|places| Order {
             plan: plan.to_json(),
-            branches: places.iter().map(|at| branch_of(&faults[*at].1)).collect(),
+            branches: places.iter().map(branch).collect(),
         }));
         let (jobs, limit) = (self.settings.jobs, self.runner.limit);
         let ended = |(order, branch): (usize, usize), report: Report| {
-            // A process that has died may have met a limit that only branches have.
-            if !report.digest.is_empty() {
-                left.retain(|place| *place != batches[order][branch]);
-                note(self, batches[order][branch], report);
-            }
+            note(self, batches[order][branch], report);
             self.may_go_on()
         };
         trunk.serve(branching, &orders, jobs, limit, ended).map_err(SearchError::System)?;
         self.trunk = Some(trunk);
-        Ok(left)
+        Ok(())
     }
 
     /// `plan` with one more fault. Its `about` says what happens.
@@ -309,8 +408,4 @@ impl<'a, S: Subject, R: Results<S::Plan>> Search<'a, S, R> {
             && !interrupt::has_come()
             && !(self.settings.fail_fast && self.results.failures() > 0)
     }
-}
-
-fn branch_of(choice: &Choice) -> Branch {
-    Branch { fault: choice.fault.clone(), step: choice.step.clone(), fork_ns: choice.fork_ns }
 }

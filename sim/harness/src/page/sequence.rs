@@ -53,6 +53,8 @@ pub(crate) enum Outcome {
     Failed,
     /// It fails in a way that the user has listed.
     Known,
+    /// It leaves the same state as one that fails, and stands in no list of failures.
+    Alike,
     /// Nothing fails, but the test that has met the fault has no verdict.
     Inconclusive,
     /// Its run passes, but the fault has not begun.

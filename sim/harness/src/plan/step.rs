@@ -57,6 +57,30 @@ pub(crate) enum Keeps {
     Names,
 }
 
+/// The faults of a disk and of its programs, by what a program may promise about them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Class {
+    /// SIGKILL, SIGINT or SIGTERM.
+    Kill,
+    /// A call fails.
+    Error,
+    /// The power fails.
+    PowerLoss,
+}
+
+impl Class {
+    pub(crate) fn of(what: &FaultKind) -> Self {
+        if what.kind() == Fault::PowerLoss {
+            Self::PowerLoss
+        } else if [Fault::Crash, Fault::Signal].contains(&what.kind()) {
+            Self::Kill
+        } else {
+            Self::Error
+        }
+    }
+}
+
 /// The kinds that hit only the message of their step.
 pub(crate) const OF_MESSAGES: [Fault; 5] = [
     Fault::ConnectionReset,

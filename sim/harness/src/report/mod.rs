@@ -81,6 +81,9 @@ pub struct Report {
     pub(crate) steps: Vec<crate::report::steps::Taken>,
     #[serde(default, skip_serializing_if = "crate::plan::is_default")]
     pub(crate) tests: steps::TestResult,
+    /// Of a probe: the hash of the disk and the acks that its fault has left.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) state: Option<u64>,
 }
 
 /// Lines from a machine: its lost writes, its output, or a log file.
@@ -170,6 +173,7 @@ impl Report {
             start_ns: None,
             steps: Vec::new(),
             tests: steps::TestResult::default(),
+            state: None,
         }
     }
 

@@ -55,11 +55,16 @@ pub(crate) trait Overseer: Send + Sync {
     fn ended(self: Arc<Self>, place: usize);
 }
 
+/// Ends a run with the [state](Report::state) that its fault has left.
+pub(crate) type EndProbe = fn(u64) -> !;
+
 /// The faults of a run.
 pub struct Faults {
     first: Course,
     /// The same with the fault that a branch has added.
     extended: OnceLock<Course>,
+    /// Only a branch that is a probe has it.
+    end_probe: OnceLock<EndProbe>,
     pub(super) cluster: Arc<Cluster>,
     state: Mutex<State>,
 }
@@ -175,6 +180,7 @@ impl Faults {
         Arc::new(Self {
             first: course,
             extended: OnceLock::new(),
+            end_probe: OnceLock::new(),
             cluster: Arc::clone(cluster),
             state: Mutex::default(),
         })
@@ -185,7 +191,11 @@ impl Faults {
     }
 
     /// Adds a fault whose step has not come yet.
-    pub(super) fn add(&self, Fault { id, at, for_ms, what }: Fault, step: Step) {
+    pub(super) fn add(&self, fault: Fault, step: Step, end_probe: Option<EndProbe>) {
+        if let Some(end) = end_probe {
+            self.end_probe.get_or_init(|| end);
+        }
+        let Fault { id, at, for_ms, what } = fault;
         let (mut course, place) = (self.first.clone(), self.first.first_outage);
         course.faults.insert(place, Fault { id, at, for_ms, what: Cause::Common(what) });
         course.aims.insert(place, None);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use starling_world::{system, time};
 
+use super::faults::EndProbe;
 use super::{Cluster, Faults, Workload, lock};
 use crate::plan::Fault;
 use crate::plan::step::Step;
@@ -25,8 +26,8 @@ thread_local! {
 }
 
 /// Adds a fault whose step has not come yet. The run is then that of the plan with this fault.
-pub(crate) fn add_fault(fault: Fault, step: Step) {
-    FAULTS.with_borrow(Weak::upgrade).expect("a trial is under way").add(fault, step);
+pub(crate) fn add_fault(fault: Fault, step: Step, end: Option<EndProbe>) {
+    FAULTS.with_borrow(Weak::upgrade).expect("a trial is under way").add(fault, step, end);
 }
 
 /// Waits until the clients have finished.

@@ -74,10 +74,17 @@ fn await_next(mut branches: Vec<Branch>) {
     starling_world::branch::at(at_ns, move || {
         let later = branches.split_off(branches.partition_point(|one| one.fork_ns <= at_ns));
         match fork_each(branches) {
-            Ok(Some(Branch { fault, step, .. })) => crate::run::trial::add_fault(fault, step),
+            Ok(Some(Branch { fault, step, is_probe, .. })) => {
+                crate::run::trial::add_fault(fault, step, is_probe.then_some(end_probe));
+            }
             Ok(None) => await_next(later),
             // Without a report, a branch gets a start of its own.
             Err(_) => process::finish(Vec::new),
         }
     });
+}
+
+fn end_probe(state: u64) -> ! {
+    let report = Report { state: Some(state), ..Report::broken(Verdict::Ok, String::new()) };
+    process::finish(|| encode(&report))
 }

@@ -38,6 +38,8 @@ pub(crate) struct Branch {
     pub(crate) step: Step,
     /// The last moment before the step at which the run can fork.
     pub(crate) fork_ns: u64,
+    /// It ends as soon as it knows the [state](Report::state) that its fault leaves.
+    pub(crate) is_probe: bool,
 }
 
 struct Slot {

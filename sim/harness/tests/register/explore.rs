@@ -58,12 +58,12 @@ fn explore(flags: &str, variable: &str) -> String {
 
 #[test]
 fn each_branch_is_the_run_of_its_plan_from_the_start() {
-    for flags in ["-v", "--depth 2 --shard 6/1000"] {
+    for flags in ["-v --all-steps", "--depth 2 --shard 6/1000"] {
         let [forked, alone] = ["FORKED", "UNFORKED"].map(|variable| explore(flags, variable));
         let digest = forked.lines().find(|line| line.starts_with("digest")).unwrap();
         assert!(alone.contains(digest), "{forked}\n{alone}");
         assert!(forked.contains(" 0 left out; not covered"), "{forked}");
-        if flags == "-v" {
+        if flags.starts_with("-v") {
             assert_eq!(forked.matches("`alive` from heart to db is lost").count(), 1, "{forked}");
         }
     }

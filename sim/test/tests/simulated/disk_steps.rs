@@ -146,3 +146,18 @@ faults: [signal]"#,
         assert!(!failed.contains(good), "{text}");
     }
 }
+
+#[test]
+fn faults_that_leave_the_same_disk_and_acks_are_checked_once() {
+    let project = boxed(CAREFUL, "crash, -first_start");
+    let text = project.expect("explore -v", 0, &["alike      "]);
+    let line = |end: &str| text.lines().find(|line| line.contains(end)).unwrap();
+    // A sync changes nothing that a kill leaves. The end of the command is an ack.
+    assert!(!line("before it syncs").starts_with("like"), "{text}");
+    assert!(line("after it syncs").starts_with("like 3 "), "{text}");
+    assert!(!line("has ended").starts_with("like"), "{text}");
+    assert!(!project.expect("explore --depth 2", 0, &[]).contains("alike"));
+    // The same file is there before both syncs, with other contents.
+    let project = boxed("echo a >> f; sync f; echo >| f; sync f; echo a >> f", "crash");
+    project.expect("explore", 1, &["EMPTY"]);
+}

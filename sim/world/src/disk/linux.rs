@@ -50,7 +50,7 @@ pub(super) struct Extras {
     /// The blocks that take no space. Each lies wholly within the file.
     pub(super) holes: Holes,
     /// The pages that a failed sync has lost, and that readers still see.
-    lost: BTreeSet<usize>,
+    pub(super) lost: BTreeSet<usize>,
     /// The reads after which those pages are evicted.
     reads_left: u32,
     pub(super) failed_syncs: u64,

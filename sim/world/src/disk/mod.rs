@@ -40,6 +40,8 @@ mod crash;
 mod export;
 mod faults;
 mod file;
+#[cfg(madsim)]
+mod fingerprint;
 mod inspect;
 mod journal;
 #[cfg(madsim)]

@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::cli::arguments::ExploreArguments;
 use crate::cli::ci_files::CiFiles;
 use crate::cli::{Cli, CommandError, screen};
-use crate::explore::coverage::Coverage;
+use crate::explore::coverage::{Coverage, counted};
 use crate::explore::gaps::Gap;
 use crate::explore::search::{self, Results as _};
 use crate::page::sequence::Outcome;
@@ -50,6 +50,8 @@ pub(super) struct Results<'a, S> {
     /// For JUnit: the names of all that was left out, each with its reason.
     skipped: Vec<(String, String)>,
     runs: u64,
+    /// The faults that have needed no run of their own.
+    alike: usize,
     cpu_ms: u64,
     /// The sum of the runs' digests, which is the same in any order.
     digest: u128,
@@ -92,6 +94,18 @@ impl<S: Subject> search::Results<S::Plan> for Results<'_, S> {
         Ok(Outcome::Passed)
     }
 
+    fn add_alike(&mut self, name: &str, sentence: &str, other: &str, outcome: Outcome) {
+        self.alike += 1;
+        if self.arguments.verbose {
+            output::line(&format!("{:<10} {name}: {sentence}", format!("like {other}")));
+        }
+        if outcome == Outcome::Passed {
+            self.findings.passed.insert(format!("{name}: {sentence}"), Duration::ZERO);
+        } else {
+            self.skip(name, sentence, &format!("it leaves the same state as fault {other}"));
+        }
+    }
+
     fn note_doubt(&mut self, name: &str, sentence: &str, doubt: Doubt) {
         self.skip(name, sentence, &format!("inconclusive: {}", doubt.sentence()));
         self.doubts.entry(doubt).or_default().push(format!("{name}: {sentence}"));
@@ -127,6 +141,7 @@ impl<'a, S: Subject> Results<'a, S> {
             doubts: BTreeMap::new(),
             skipped: Vec::new(),
             runs: 0,
+            alike: 0,
             cpu_ms: 0,
             digest: 0,
             cases: BTreeMap::new(),
@@ -154,6 +169,12 @@ impl<'a, S: Subject> Results<'a, S> {
             if !own.is_empty() {
                 output::line(&format!("{:<10} {own}", start.trim_end_matches(':')));
             }
+        }
+        if self.alike > 0 {
+            let faults = counted(self.alike, "fault");
+            output::line(&format!(
+                "alike      {faults} with the same disk and acks as another one"
+            ));
         }
         output::line(&format!("digest     {:016x}", self.digest as u64));
     }

@@ -68,7 +68,7 @@ function sequence() {
     role: "img",
     "aria-label": `${lanes[from]} to ${lanes[to]}`,
   });
-  const signs = { passed: "✓", failed: "✗", known: "✗", inconclusive: "?" };
+  const signs = { passed: "✓", failed: "✗", known: "✗", alike: "✗", inconclusive: "?" };
   const mark = ({ label, sentence, outcome }) => make("span",
     { class: outcome, title: `${sentence} (${outcome.replace("_", " ")})` },
     `${signs[outcome] ?? "–"} ${label}`);

@@ -1,17 +1,18 @@
 //! Begins the faults that wait for a [step](Step), and shows each step to those of single messages.
 
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
 use starling_world::disk::Disk;
 use starling_world::process::ProcessId;
-use starling_world::tap::{self, Tap, Write};
+use starling_world::tap::{self, Action, Tap, Write};
 use starling_world::{machine, system, volume};
 
 use super::Faults;
 use super::messages::Fate;
 use crate::machine::Machine;
 use crate::plan::FaultKind;
-use crate::plan::step::{Keeps, Step};
+use crate::plan::step::{Class, Keeps, Step};
 use crate::run::lock;
 use crate::run::steps::Seen;
 
@@ -43,6 +44,28 @@ impl Faults {
         {
             system::stop_intercepting_kills(self.cluster.node_machine(*node));
         }
+    }
+}
+
+impl Faults {
+    /// Ends a probe at `call`, if only the disk is left of what its fault has hit. That is so when
+    /// the machine has just died, and when a task has ended.
+    fn end_probe_at(&self, call: &tap::Call, has_fault: bool) {
+        let (Some(end), place) = (self.end_probe.get(), self.first.first_outage) else { return };
+        let Some(what) = self.common(place) else { return };
+        let has_died = has_fault && !machine::is_running(call.machine);
+        let has_ended = call.task.is_some()
+            && matches!(call.action, Action::Succeed | Action::Fail)
+            && lock(&self.state).begun.contains(&place);
+        if !has_died && !has_ended {
+            return;
+        }
+        // Peers can tell a kill from a power loss, and success means more after an error.
+        let is_class_seen = call.task.is_none() || call.action == Action::Succeed;
+        let class = is_class_seen.then(|| Class::of(what));
+        let (mut hasher, acks) = (DefaultHasher::new(), lock(&self.cluster.steps).acks);
+        (call.machine.number(), tap::disk_state(call.machine), acks, class).hash(&mut hasher);
+        end(hasher.finish());
     }
 }
 
@@ -83,9 +106,10 @@ impl<F: Fn(usize) + Send + Sync> Tap for Watcher<F> {
     fn call(&self, call: &tap::Call) -> tap::Fate {
         let (cluster, mut result) = (&self.faults.cluster, tap::Fate::default());
         let seen = lock(&cluster.steps).call(cluster, call);
-        let Some(seen) = seen else { return result };
-        let Fate { gate, fails, signal, has_fault, .. } = self.reach(&seen);
+        let fate = seen.map(|seen| self.reach(&seen)).unwrap_or_default();
+        let Fate { gate, fails, signal, has_fault, .. } = fate;
         (result.fails, result.signal, result.has_fault) = (fails, signal, has_fault);
+        self.faults.end_probe_at(call, has_fault);
         if let Some(gate) = gate {
             result.wait = Some(Box::pin(async move {
                 gate.await.ok();

@@ -41,6 +41,9 @@ pub(crate) struct Steps {
     texts: BTreeMap<(MachineId, String), u64>,
     /// The changes of each node's disk before that.
     old_changes: BTreeMap<MachineId, u64>,
+    /// How often a machine has told another one anything: the writes of messages, and the replies
+    /// and successes of commands.
+    pub(super) acks: u64,
     /// Only a trial has one.
     log: Option<Log>,
     /// The machines that have sent or got a datagram.
@@ -141,6 +144,7 @@ impl Steps {
 
     /// The step that `write` belongs to, if that counts.
     pub(super) fn write(&mut self, cluster: &Cluster, write: &Write<'_>) -> Option<Seen> {
+        self.acks += 1;
         let ends = [cluster.planned(write.from)?, cluster.planned(write.to)?];
         let Some(direction) = write.direction else {
             self.with_datagrams.extend([write.from, write.to]);
@@ -204,6 +208,7 @@ impl Steps {
             Action::Sync => Call::Sync,
             Action::Reply | Action::Succeed | Action::Fail | _ => Call::Result,
         };
+        self.acks += u64::from(matches!(call.action, Action::Reply | Action::Succeed));
         // A command that has changed nothing has nothing to lose.
         if kind == Call::Result && !self.has_changed(id) {
             return None;
