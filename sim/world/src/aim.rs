@@ -151,6 +151,11 @@ pub fn shield(machine: MachineId, is_on: bool) {
     world::with(|w| w.machines[machine.0 as usize].aims.is_shielded = is_on);
 }
 
+/// True while [`shield`] is on.
+pub fn is_shielded(machine: MachineId) -> bool {
+    world::with(|w| w.machines[machine.0 as usize].aims.is_shielded)
+}
+
 /// Notes a step of `process`. Returns true if an action has run, which may have killed it.
 pub fn step(process: ProcessId, step: Step<'_>) -> bool {
     world::try_with(|w| w.is_alive(process) && w.step(process.machine, step)).unwrap_or(false)

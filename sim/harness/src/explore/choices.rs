@@ -84,6 +84,8 @@ pub(crate) fn of<P: Plan>(subject: &dyn Exploring<P>, plan: &P, steps: &[Taken])
         let mut chooser = Chooser { subject, plan, place, taken, choices: &mut choices };
         chooser.deaths();
         match taken.medium {
+            // `first_start` stands for kills and power losses.
+            _ if taken.is_in_start => {}
             Medium::Datagram => chooser.loss(),
             Medium::Disk => {
                 chooser.disk_errors();

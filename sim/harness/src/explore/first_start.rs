@@ -1,4 +1,5 @@
-//! Picks the faults that only the first run of the tests can show, on a new installation.
+//! Picks the faults that only a new installation can show: in its start, and in the first run of
+//! the tests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,6 +7,7 @@ use super::choices::Choice;
 use super::coverage::Coverage;
 use crate::machine::{Machine, NodeNo};
 use crate::plan::step::Step;
+use crate::report::steps::Taken;
 
 /// What makes two steps of different runs the same.
 type Identity<'a> = (Machine, Option<Machine>, &'a str, bool);
@@ -44,7 +46,11 @@ impl Wanted<'_> {
                 || !tried.contains(&(own, &choice.label))
                 || first_calls.get(&own) > warm_calls.get(&own);
             let is_wanted = is_new || self.has_no_new_data && loses_data(choice, first);
-            if !is_wanted || !self.allows(&choice.step) {
+            let is_tried = match first.steps[choice.place].is_in_start {
+                true => self.nodes.iter().any(|node| choice.step.machine == (*node).into()),
+                false => is_wanted && self.allows(&choice.step),
+            };
+            if !is_tried {
                 continue;
             }
             places.push(choice.place);
@@ -78,6 +84,13 @@ fn identity(step: &Step) -> Identity<'_> {
 /// How often each call on a disk comes. If it comes more often in a first run, nothing tells which
 /// ones are new.
 fn calls(coverage: &Coverage) -> BTreeMap<Identity<'_>, u64> {
-    let calls = coverage.steps.iter().filter(|taken| taken.call.is_some());
-    calls.map(|taken| (identity(&taken.step), taken.step.count)).collect()
+    let (mut in_start, mut counts) = (BTreeMap::new(), BTreeMap::new());
+    for Taken { step, is_in_start, .. } in coverage.steps.iter().filter(|one| one.call.is_some()) {
+        if *is_in_start {
+            in_start.insert(identity(step), step.count);
+        } else {
+            counts.insert(identity(step), step.count - in_start.get(&identity(step)).unwrap_or(&0));
+        }
+    }
+    counts
 }

@@ -104,6 +104,12 @@ pub trait Plan: Clone + PartialEq {
         false
     }
 
+    /// True if its [steps](Self::step) count from the first moment, before the nodes are ready.
+    #[doc(hidden)]
+    fn has_steps_in_start(&self) -> bool {
+        false
+    }
+
     /// The real files of the recorded run. `None`: its system has no guests.
     #[doc(hidden)]
     fn real_files(&mut self) -> Option<&mut crate::host::inputs::Digests> {

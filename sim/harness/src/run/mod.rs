@@ -175,6 +175,7 @@ pub(crate) struct Course {
     aims: Vec<Option<Aim>>,
     steps: Vec<Option<Step>>,
     is_trial: bool,
+    has_steps_in_start: bool,
     /// The place from which on the faults are outages.
     first_outage: usize,
     reseeds: Vec<Reseed>,
@@ -190,6 +191,7 @@ impl Course {
             length: plan.stage().length,
             steps: faults.iter().map(|fault| plan.step(fault.id)).collect(),
             is_trial: plan.is_trial(),
+            has_steps_in_start: plan.has_steps_in_start(),
             faults,
             aims,
             first_outage,
@@ -309,8 +311,17 @@ async fn drive(
     (mut course, mut branch): (Course, Option<Branch>),
     reached: &Mutex<Reached>,
 ) -> Vec<String> {
+    // Its branches may need to fork in the start, so they cannot share that.
+    if let Some((_, next)) =
+        branch.take_if(|(at_ms, _)| at_ms.is_none() && course.has_steps_in_start)
+    {
+        course = next();
+        faults = lock(reached).follow(&course, cluster);
+    }
+    trial::follow(&faults);
     let mut early = faults.early();
     let mut stuck = early.during(workload.start(cluster)).await;
+    lock(&cluster.steps).suspend();
     if stuck.is_empty() {
         workload.when_ready().await;
     }
@@ -324,6 +335,7 @@ async fn drive(
             course = next();
             faults = lock(reached).follow(&course, cluster);
             early.replace(&faults);
+            trial::follow(&faults);
         } else if let Some((Some(at_ms), next)) = branch {
             let (faults, at_ns) = (Arc::clone(&faults), start_ns + at_ms * 1_000_000);
             let fork = move || {

@@ -25,6 +25,11 @@ thread_local! {
     static FAULTS: RefCell<Weak<Faults>> = const { RefCell::new(Weak::new()) };
 }
 
+/// Makes `faults` those to which a branch adds its own.
+pub(super) fn follow(faults: &Arc<Faults>) {
+    FAULTS.set(Arc::downgrade(faults));
+}
+
 /// Adds a fault whose step has not come yet. The run is then that of the plan with this fault.
 pub(crate) fn add_fault(fault: Fault, step: Step, end: Option<EndProbe>) {
     FAULTS.with_borrow(Weak::upgrade).expect("a trial is under way").add(fault, step, end);
@@ -43,7 +48,6 @@ pub(super) async fn until_quiet(
     cluster: &Cluster,
     faults: &Arc<Faults>,
 ) {
-    FAULTS.set(Arc::downgrade(faults));
     let mut busy_ns = starling_world::now();
     loop {
         time::sleep(LOOK).await;

@@ -161,3 +161,27 @@ fn faults_that_leave_the_same_disk_and_acks_are_checked_once() {
     let project = boxed("echo a >> f; sync f; echo >| f; sync f; echo a >> f", "crash");
     project.expect("explore", 1, &["EMPTY"]);
 }
+
+#[test]
+fn with_first_start_the_start_has_steps_too() {
+    let project = Project::new(
+        r#"
+services:
+  box:
+    command: [sh, -c, 'cd; test -e id || ${MAKE}; grep -q 7 id && : > /dev/shm/up; sleep infinity']
+    ready: { command: test -e /dev/shm/up }
+    pre_start: [{ command: touch /data/prepared }]
+    post_ready: [{ command: touch /data/schema }]
+scripts: { test: { service: box, command: "sh -c 'echo > /data/a'" } }
+ready_timeout: 2s
+faults: [crash, power_loss, '${MORE:-first_start}']"#,
+    );
+    let sentence = "first_start: box dies after it creates /data/id, before it writes to /data/id";
+    let text = project.expect("'MAKE=echo 7 > id' explore -v", 2, &[sentence, "is not ready"]);
+    for absent in ["unstable", "/data/prepared", "/data/schema"] {
+        assert!(!text.contains(absent), "{text}");
+    }
+    project.expect("'MAKE=echo 7 > id' MORE=-first_start explore", 0, &[]);
+    let parts = ["first_start: box dies after it syncs /data/t", " 0 left out"];
+    project.expect("'MAKE={ echo 7 > t; sync t; mv t id; }' explore -v", 0, &parts);
+}

@@ -17,6 +17,7 @@ use super::{Faults, Injection, OwnFaults};
 use crate::machine::Machine;
 use crate::plan::aim::{Aim, Start};
 use crate::plan::{At, Trigger};
+use crate::run::steps::Phase;
 use crate::run::{lock, sleep_until};
 
 /// What happens to the fault at a place.
@@ -55,6 +56,9 @@ impl Faults {
             if let Some(aim @ Aim { from: Some(Start::FirstStart), .. }) = aim {
                 self.watch_aim(place, *aim, 0, injection.starter(place, 0, tell.clone()));
             }
+        }
+        if self.course().has_steps_in_start {
+            injection.watch_steps(Phase::Start, tell.clone());
         }
         Early { scheduled: Scheduled { injection, tasks: Arc::default() }, tell, triggered }
     }
@@ -123,8 +127,7 @@ impl Early {
                 (At::On(trigger), _) => injection.watch(place, trigger, tell.clone()),
             }
         }
-        let (watching, told) = (injection.clone(), tell.clone());
-        faults.watch_steps(move |place| watching.starter(place, 0, told.clone())());
+        injection.watch_steps(Phase::Plan, tell.clone());
         let (waiting, started) = (injection.clone(), Arc::clone(&tasks));
         let waiter = task::spawn(async move {
             // Without a sender, the last trigger would close the channel and so wake this task.
@@ -145,6 +148,12 @@ impl Injection {
         };
         let starter = self.starter(place, trigger.after_us.saturating_mul(1_000), tell);
         trace::on(machine, trigger.event.clone().leak(), trigger.count, starter);
+    }
+
+    /// From now on, begins each fault whose step comes.
+    fn watch_steps(&self, phase: Phase, tell: mpsc::UnboundedSender<Entry>) {
+        let injection = self.clone();
+        self.faults.watch_steps(phase, move |place| injection.starter(place, 0, tell.clone())());
     }
 
     /// What begins the fault at `place`, `after_ns` after it is called.

@@ -14,7 +14,7 @@ use crate::machine::Machine;
 use crate::plan::FaultKind;
 use crate::plan::step::{Class, Keeps, Step};
 use crate::run::lock;
-use crate::run::steps::Seen;
+use crate::run::steps::{Phase, Seen};
 
 struct Watcher<F> {
     faults: Arc<Faults>,
@@ -24,10 +24,14 @@ struct Watcher<F> {
 
 impl Faults {
     /// From now on, calls `begin` with the place of each fault whose step has come.
-    pub(super) fn watch_steps(self: &Arc<Self>, begin: impl Fn(usize) + Send + Sync + 'static) {
+    pub(super) fn watch_steps(
+        self: &Arc<Self>,
+        phase: Phase,
+        begin: impl Fn(usize) + Send + Sync + 'static,
+    ) {
         let course = self.course();
         if course.names_steps() || (0..course.faults.len()).any(|at| self.hits_messages(at)) {
-            lock(&self.cluster.steps).begin(&self.cluster, course.is_trial);
+            lock(&self.cluster.steps).begin(&self.cluster, phase, course.is_trial);
             tap::set(Arc::new(Watcher { faults: Arc::clone(self), begin }));
         }
     }

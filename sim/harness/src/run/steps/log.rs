@@ -61,6 +61,7 @@ pub(super) struct Log {
 pub(super) struct Entry {
     label: Label,
     pub(super) connection: usize,
+    pub(super) is_in_start: bool,
     pub(super) undecoded: Option<Undecoded>,
     pub(super) last_exchange: String,
     /// The name of the request that its machine is handling.
@@ -97,6 +98,7 @@ impl Entry {
         Self {
             label,
             connection: 0,
+            is_in_start: false,
             undecoded: None,
             last_exchange: String::new(),
             handler: None,
@@ -107,8 +109,11 @@ impl Entry {
 }
 
 impl Log {
-    pub(super) fn new() -> Self {
-        Self { start_ns: starling_world::now(), ..Self::default() }
+    /// The times of the plan count from now on.
+    pub(super) fn begin(&mut self) {
+        self.start_ns = starling_world::now();
+        self.last.clear();
+        self.last_major.clear();
     }
 
     pub(super) const fn note_fault(&mut self) {
@@ -127,7 +132,7 @@ impl Log {
             return None;
         }
         let roles = (role(step.machine, stage), step.to.map(|to| role(to, stage)));
-        let name = hash((roles, &step.name, step.response));
+        let name = hash((roles, &step.name, step.response, entry.is_in_start));
         let mut previous = self.last.insert(step.machine, place);
         if seen.is_major() {
             let major = self.last_major.insert(step.machine, place);
@@ -163,7 +168,7 @@ impl Log {
             previous,
             medium: seen.medium,
             call: seen.call,
-            is_in_start: false,
+            is_in_start: entry.is_in_start,
             undecoded: entry.undecoded,
             text: entry.label.text,
             connection: entry.connection,

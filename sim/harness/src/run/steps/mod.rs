@@ -25,6 +25,16 @@ const REQUEST_BYTES_MAX: usize = 32 << 20;
 /// The longest text of a call on a disk. It has room for two long paths.
 const CALL_CHARS_MAX: usize = 300;
 
+/// The part of a run in which steps count.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Phase {
+    /// Until all nodes are ready.
+    Start,
+    /// The plan's time for faults.
+    #[default]
+    Plan,
+}
+
 /// The steps of one run.
 #[derive(Default)]
 pub(crate) struct Steps {
@@ -34,7 +44,8 @@ pub(crate) struct Steps {
     opened: usize,
     /// Decoding goes on behind a large message. Older plans have other names for those steps.
     pub(crate) skips_large: bool,
-    /// When the plan's times began, as long as steps count.
+    phase: Phase,
+    /// When that began, as long as steps count.
     start_ns: Option<u64>,
     counts: BTreeMap<(Machine, Option<Machine>, String, bool), u64>,
     /// How often each machine has made a call with the same text.
@@ -109,17 +120,24 @@ impl Tap for Cluster {
 
 impl Steps {
     /// Steps count from now on.
-    pub(super) fn begin(&mut self, cluster: &Cluster, has_log: bool) {
-        self.start_ns = Some(starling_world::now());
-        self.log = has_log.then(Log::new);
+    pub(super) fn begin(&mut self, cluster: &Cluster, phase: Phase, has_log: bool) {
+        (self.phase, self.start_ns) = (phase, Some(starling_world::now()));
+        if has_log {
+            self.log.get_or_insert_default().begin();
+        }
         for node in cluster.stage().node_numbers() {
             let machine = cluster.node_machine(node);
             self.old_changes.insert(machine, tap::disk_changes(machine));
         }
     }
 
-    pub(super) fn end(&mut self) {
+    /// No step counts until they [begin](Self::begin) again.
+    pub(super) const fn suspend(&mut self) {
         self.start_ns = None;
+    }
+
+    pub(super) fn end(&mut self) {
+        self.suspend();
         self.log.iter_mut().for_each(Log::end);
     }
 
@@ -209,6 +227,10 @@ impl Steps {
             Action::Reply | Action::Succeed | Action::Fail | _ => Call::Result,
         };
         self.acks += u64::from(matches!(call.action, Action::Reply | Action::Succeed));
+        // That is the harness, which makes the folder of a server.
+        if self.phase == Phase::Start && call.name() == "syncs /" {
+            return None;
+        }
         // A command that has changed nothing has nothing to lose.
         if kind == Call::Result && !self.has_changed(id) {
             return None;
@@ -294,6 +316,11 @@ impl Steps {
         mut entry: Entry,
     ) -> Option<Seen> {
         self.start_ns.filter(|start_ns| *start_ns < starling_world::branch::latest_ns())?;
+        entry.is_in_start = self.phase == Phase::Start;
+        // Others may rely on a node that is ready.
+        if entry.is_in_start && starling_world::aim::is_shielded(id) {
+            return None;
+        }
         let Step { machine, to, name, response, .. } = seen.step.clone();
         let count = self.counts.entry((machine, to, name, response)).or_default();
         *count += 1;

@@ -98,6 +98,9 @@ pub(crate) struct Testing {
     /// The script passes again, wherever its last run has stopped.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) repeats: bool,
+    /// See [`Plan::has_steps_in_start`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) start: bool,
 }
 
 /// A [`Fault`] that may have an aim or a step.
@@ -204,6 +207,9 @@ impl Script {
         }
         if self.testing.is_some() && !self.trial {
             return Err("`testing` needs a `trial`".to_owned());
+        }
+        if self.testing.is_some_and(|testing| testing.start && testing.warm) {
+            return Err("`testing` has both `start` and `warm`: remove one".to_owned());
         }
         let is_free = |client: &ClientNo| self.operations.iter().all(|op| op.client != *client);
         if sim.script.is_some() && !self.clients.last().is_some_and(is_free) {
@@ -373,6 +379,10 @@ impl Plan for Script {
 
     fn is_trial(&self) -> bool {
         self.trial
+    }
+
+    fn has_steps_in_start(&self) -> bool {
+        self.testing.is_some_and(|testing| testing.start)
     }
 
     fn operations(&self) -> Vec<(u64, String)> {

@@ -40,7 +40,8 @@ impl Exploring<Script> for Sim {
         }
         let mut plan = draw::empty(self, (seed, seed), LENGTHS.end().as_millis() as u64);
         plan.trial = true;
-        plan.testing = Some(Testing { warm: true, carry: false, repeats: self.script.is_some() });
+        plan.testing =
+            Some(Testing { warm: true, repeats: self.script.is_some(), ..Testing::default() });
         plan.timer_slack_us = if self.has_timer_slack { 1_000 } else { 0 };
         plan.links = Links { within_zone: LINK, across_zones: LINK, clients: LINK, ..plan.links };
         plan.nodes.iter_mut().for_each(|node| node.drift_ppm = 0);
@@ -120,7 +121,8 @@ impl Exploring<Script> for Sim {
     }
 
     fn first_run(&self, trial: &Script) -> Script {
-        Script { testing: trial.testing.map(|old| Testing { warm: false, ..old }), ..trial.clone() }
+        let testing = trial.testing.map(|old| Testing { warm: false, start: true, ..old });
+        Script { testing, ..trial.clone() }
     }
 
     fn nodes_with_first_start(&self, plan: &Script) -> Vec<NodeNo> {
