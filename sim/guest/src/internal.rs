@@ -1,6 +1,7 @@
 //! What `starling-test` needs beyond the public interface.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::Program;
@@ -10,6 +11,8 @@ pub use crate::platform::host_probe;
 pub use crate::platform::job::{
     Child, Exit, allow_success, deaths, has_started, kill, last_output, readable, serve, set_up,
 };
+#[cfg(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
+pub use crate::platform::{FaultyCall, Place, Tally, take_tally};
 pub use crate::root::{Body, Root, SharedMount, SharedVolume, Tree, TreeEntry};
 
 /// More settings of a [`Program`].
@@ -54,6 +57,8 @@ pub struct Extras {
     pub installed: Vec<PathBuf>,
     /// Folders that each new disk has.
     pub initial_folders: Vec<PathBuf>,
+    /// More that each new disk has, with permissions and times. A folder comes before its contents.
+    pub initial_tree: Arc<[(PathBuf, TreeEntry)]>,
     /// A power loss cuts an unsynced append short, and leaves no zeros in it.
     pub orders_appends: bool,
     /// A file whose lines go to a function, and are not stored.

@@ -43,6 +43,7 @@ pub(crate) use script::set_script;
 pub(crate) use starling_world::mutant::mutant;
 pub(crate) use supervisor::serve;
 pub(crate) use task::function::{Function, observe};
+pub use task::tally::{FaultyCall, Place, Tally, take_tally};
 
 /// The harness knows this event, and does not blame the program.
 const NOT_SIMULATED: &str = "not_simulated";

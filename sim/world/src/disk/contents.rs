@@ -17,7 +17,7 @@ const MARGIN_BYTES: usize = 32;
 
 /// The bytes of a file.
 #[derive(Clone, Debug)]
-pub struct Content(Sparse);
+pub struct Content(pub(super) Sparse);
 
 impl Content {
     /// Its parts of up to 64 KiB, without holes.

@@ -211,6 +211,9 @@ impl Disk {
         if self.inode(id).is_dir() {
             return Ok(synced);
         }
+        if matches!(synced, Synced::Done(1..)) {
+            self.note_synced_version(id);
+        }
         if matches!(synced, Synced::Failed(..)) {
             let reads = 1 << self.faults.rng(Kind::Eviction).random_range(0..10);
             self.file_mut(id)?.note_failed_sync(reads);
@@ -356,7 +359,7 @@ impl Disk {
     }
 
     /// Replaces the pages that a failed sync has lost by what the device has.
-    fn evict(&mut self, id: InodeId) -> io::Result<()> {
+    pub(super) fn evict(&mut self, id: InodeId) -> io::Result<()> {
         self.collect(id, 0..usize::MAX);
         let file = self.file_mut(id)?;
         for page in std::mem::take(&mut file.extras.lost) {

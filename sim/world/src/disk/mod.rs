@@ -47,6 +47,8 @@ mod journal;
 #[cfg(madsim)]
 pub(crate) mod kinds;
 mod linux;
+#[cfg(madsim)]
+mod listing;
 mod losses;
 mod model;
 mod names;
@@ -76,6 +78,9 @@ pub use inspect::{DumpEntry, Snapshot, Space, UNLIMITED_BYTES};
 pub use journal::FileSystem;
 #[doc(hidden)]
 pub use linux::Mirror;
+#[cfg(madsim)]
+#[doc(hidden)]
+pub use listing::Listed;
 #[doc(hidden)]
 pub use losses::{Damaged, Loss, Unsynced};
 pub use model::{Disk, HandleId, Synced};

@@ -64,6 +64,8 @@ pub struct Disk {
     pub(super) notes_searches: bool,
     /// The bytes that [`Disk::contents`] has returned last.
     pub(super) lent: Vec<u8>,
+    /// See [`Disk::keep_synced_versions`].
+    pub(super) synced_versions: Option<Vec<super::Content>>,
 }
 
 impl Disk {
@@ -88,6 +90,7 @@ impl Disk {
             now_ns: 0,
             losses: Vec::new(),
             notes_searches: false,
+            synced_versions: None,
             lent: Vec::new(),
         };
         disk.wipe();

@@ -44,6 +44,26 @@ impl Sparse {
         self.chunks.iter().map(|(at, chunk)| (*at, chunk.as_slice()))
     }
 
+    /// The first offset from `from` on at which both have a byte, and another one.
+    #[cfg(madsim)]
+    pub(super) fn first_difference(&self, other: &Self, from: usize) -> Option<usize> {
+        let end = self.len.min(other.len);
+        let starts =
+            std::collections::BTreeSet::from_iter(self.chunks.keys().chain(other.chunks.keys()));
+        for start in starts {
+            let both = self.chunks.get(start).zip(other.chunks.get(start));
+            let range = from.max(*start)..end.min(start + CHUNK_BYTES);
+            if range.is_empty() || both.is_some_and(|(own, its)| Arc::ptr_eq(own, its)) {
+                continue;
+            }
+            let (own, its) = (self.read(range.clone()), other.read(range.clone()));
+            if let Some(at) = own.iter().zip(&its).position(|(own, its)| own != its) {
+                return Some(range.start + at);
+            }
+        }
+        None
+    }
+
     /// Puts `bytes` at `offset`, and grows as far as they need.
     pub(super) fn write(&mut self, mut offset: usize, mut bytes: &[u8]) {
         while !bytes.is_empty() {

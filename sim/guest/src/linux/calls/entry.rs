@@ -10,7 +10,7 @@ use super::table;
 use crate::linux::cpu::{Fault, Stop};
 use crate::linux::task::stopwatch;
 use crate::linux::task::thread::Thread;
-use crate::linux::task::{budget, output, refusals, schedule, signals, spin};
+use crate::linux::task::{budget, output, refusals, schedule, signals, spin, tally};
 use crate::linux::time::clocks;
 use crate::linux::{Error, NOT_SIMULATED};
 
@@ -71,7 +71,14 @@ async fn call(t: &Thread, has_trapped: bool) {
     t.charge();
     refusals::expire(&t.process);
     t.is_in_call.set(true);
+    let is_of_task = t.process.program.extras.task.is_some();
+    if is_of_task {
+        tally::count(t, number, arguments);
+    }
     let answer = table::answer(t, number, arguments).await;
+    if is_of_task {
+        tally::end_call(t, &answer);
+    }
     t.is_in_call.set(false);
     if !system::is_alive() {
         return t.has_ended.set(true);

@@ -17,6 +17,7 @@ use crate::Program;
 use crate::linux::task::process::Process;
 use crate::linux::task::thread::Thread;
 use crate::linux::{Error, Result, errno, require};
+use crate::root::{Body, TreeEntry};
 
 /// These files tell how far the set-up of a disk is. So they are wiped and rolled back with it.
 pub(crate) const SET_UP_BEGUN: &str = "/.set-up-begun";
@@ -77,6 +78,10 @@ pub(crate) fn prepare(program: &Program) -> std::result::Result<(), String> {
                 attributes.target = target.unwrap_or_default().into();
             }
         }
+        for (path, entry) in program.extras.initial_tree.iter() {
+            failed = path;
+            install_entry(disk, &encode_path(path), entry, now.times_ns[1])?;
+        }
         // The machine of a client has no home directory yet.
         if program.extras.root.is_none() {
             install_folder(disk, Path::new("/data"))?;
@@ -85,6 +90,25 @@ pub(crate) fn prepare(program: &Program) -> std::result::Result<(), String> {
     };
     let installed = Volume::disk().with(install).unwrap_or(Ok(()));
     installed.map_err(|error| format!("its initial file {}: {error}", failed.display()))
+}
+
+/// Puts `entry` on a new disk. It is no younger than `now_ns`.
+fn install_entry(disk: &mut Disk, path: &Path, entry: &TreeEntry, now_ns: i128) -> io::Result<()> {
+    install_folder(disk, path.parent().unwrap_or(path))?;
+    let (number, kind, target) = match &entry.body {
+        Body::Folder => (install_folder(disk, path)?, S_IFDIR, Vec::new()),
+        Body::Bytes(bytes) => (disk.install(path, Some(bytes))?, S_IFREG, Vec::new()),
+        Body::Link(text) => {
+            (disk.install(path, Some(&[]))?, S_IFLNK, text.as_os_str().as_encoded_bytes().to_vec())
+        }
+        Body::Real(..) | Body::Fifo => return Err(io::ErrorKind::Unsupported.into()),
+    };
+    let modified_ns = entry.modified_s.map_or(now_ns, |at| i128::from(at) * 1_000_000_000);
+    if let Some(attributes) = disk.attributes_mut(number) {
+        (attributes.mode, attributes.target) = (kind | entry.permissions, target);
+        attributes.times_ns = [modified_ns.min(now_ns); 3];
+    }
+    Ok(())
 }
 
 /// Moves a new process to the working folder of its program, if that has one.

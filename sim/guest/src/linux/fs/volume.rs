@@ -24,8 +24,8 @@ use super::inotify::{self, Watchers};
 use super::mounts::Mount;
 use super::page_cache::PageCache;
 use super::{locks, status};
-use crate::linux::task::signals;
 use crate::linux::task::thread::Thread;
+use crate::linux::task::{signals, tally};
 use crate::linux::{Error, Result};
 
 /// Where the file system in memory is mounted. Its files have their whole paths in its model.
@@ -231,6 +231,9 @@ impl Volume {
         };
         change.task.clone_from(&t.process.program.extras.task);
         let fate = tap::show(self.mounts.process, self.mount().map(|mount| mount.id), change);
+        if fate.has_fault {
+            tally::note_fault(&t);
+        }
         if let Some(signal) = fate.signal {
             // As Ctrl-C does in a terminal.
             let all = t.process.machine.processes();
@@ -349,6 +352,13 @@ impl Stored {
         let now = now_ns();
         // It may be gone.
         self.update(|attributes| attributes.times_ns[1..].fill(now)).ok();
+    }
+
+    /// True if `path` leads to it, without symbolic links.
+    pub(crate) fn is_at(&self, path: &Path) -> bool {
+        let Ok(path) = self.volume.path_on_disk(path) else { return false };
+        let is_own = |disk: &mut Disk| disk.metadata(&path).is_ok_and(|it| it.inode == self.number);
+        self.volume.with(is_own).unwrap_or(false)
     }
 
     /// Its path, which was `before`. `None`: it has been removed.

@@ -21,6 +21,7 @@ pub(crate) mod signals;
 pub(crate) mod spin;
 pub(crate) mod state;
 pub(crate) mod stopwatch;
+pub(crate) mod tally;
 pub(crate) mod thread;
 pub(crate) mod timers;
 mod turns;
