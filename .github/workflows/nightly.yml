@@ -85,7 +85,7 @@ jobs:
           apt-get install -y --no-install-recommends etcd-server valkey-server nginx postgresql \
             python3-psycopg2 libpython3.11-testsuite golang-go iproute2 haproxy openssl \
             mariadb-server python3-pymysql rabbitmq-server python3-pika mmdebstrap umoci musl-tools \
-            redis-server python3-django gunicorn python3-pytest
+            redis-server python3-django gunicorn python3-pytest python3-venv
       - uses: actions/setup-dotnet@v4 # zizmor: ignore[unpinned-uses]
         with:
           dotnet-version: 10.0.x

@@ -95,6 +95,8 @@ needs! {
         file("/usr/bin/redis-server");
     GDB = "gdb", "gdb", "replay --gdb", on_path("gdb");
     TCPDUMP = "tcpdump", "tcpdump", "replay --pcap", on_path("tcpdump");
+    STRACE = "strace", "strace", "the faults of a command on the real kernel", on_path("strace");
+    SQLITE = "/usr/bin/sqlite3", "sqlite3", "a command with a journal", file("/usr/bin/sqlite3");
     GUEST_NODE = "node", "nodejs", "Node.js as a guest", guest("node");
     GO = "go", "golang-go", "Go as a guest", guest("go");
     JAVA = "javac", "default-jdk-headless", "Java as a guest", guest("javac");

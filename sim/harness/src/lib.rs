@@ -113,10 +113,13 @@ pub mod internal {
     pub use crate::plan::aim::Aim;
     pub use crate::plan::date::Date;
     pub use crate::plan::step::{Class, Step};
+    pub use crate::report::damage::Damage;
     #[cfg(madsim)]
     pub use crate::run::http::decode as decode_http;
     #[cfg(madsim)]
     pub use crate::run::steps::protocol::{Detector, Protocol};
+    #[cfg(madsim)]
+    pub use crate::run::trial::only_fault;
     pub use crate::sim::describe::clients::explain;
     pub use crate::sim::describe::control::{Command, with_causes};
     pub use crate::sim::describe::job::Job;
@@ -131,7 +134,7 @@ pub mod internal {
     pub use crate::sim::run::orchestrator::{is_disturbed, is_out_of_rotation, note_disturbance};
     pub use crate::summary::tolerated::KnownFailure;
     pub use crate::sweep::watch::tell_early;
-    pub use crate::symptom::is_stack_frame;
+    pub use crate::symptom::{is_stack_frame, last_error};
     #[cfg(madsim)]
     pub use crate::text::as_text;
 }

@@ -237,6 +237,11 @@ pub trait Exploring<P>: Sync {
     /// The nodes whose first start may have faults.
     fn nodes_with_first_start(&self, plan: &P) -> Vec<NodeNo>;
 
+    /// True if the system is one command, which runs once on files that are always the same.
+    fn is_task(&self) -> bool {
+        false
+    }
+
     /// A trial that demands less, for one that fails without faults, and what it does not check.
     fn weaker(&self, trial: &P) -> Option<(P, &'static str)>;
 }

@@ -24,7 +24,7 @@ pub(crate) fn severity(line: &str) -> Option<usize> {
 }
 
 /// The line of the last output in `explanation` that most likely says why the program has ended.
-pub(crate) fn last_error(explanation: &str) -> Option<&str> {
+pub fn last_error(explanation: &str) -> Option<&str> {
     let lines = explanation.split_once(LAST_OUTPUT)?.1.lines().skip(1);
     let lines: Vec<&str> = lines.map_while(|line| line.strip_prefix("    ")).collect();
     let go_panic = lines.first().copied().filter(|line| line.starts_with("panic: "));

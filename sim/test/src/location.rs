@@ -32,6 +32,17 @@ pub(crate) struct Location {
 }
 
 impl Location {
+    pub(crate) fn of(file: PathBuf) -> Self {
+        Self { file: vec![file], profile: Vec::new() }
+    }
+
+    /// Without `-f`, a `plan` of a command has the file that was saved beside it.
+    pub(crate) fn follow_plan(&mut self, plan: Option<&str>) {
+        let plan = plan.map(Path::new).filter(|plan| self.file.is_empty() && plan.is_file());
+        let saved = plan.map(|plan| plan.with_file_name(crate::one_line::FILE));
+        self.file.extend(saved.filter(|saved| saved.is_file()));
+    }
+
     /// Adds the options that stand before the command. clap drops those if the same option also
     /// stands behind it.
     pub(crate) fn prepend(&mut self, leading: Self) {

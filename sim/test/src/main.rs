@@ -10,6 +10,7 @@
 )]
 mod file;
 mod location;
+mod one_line;
 #[cfg_attr(
     not(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu")),
     path = "unsupported.rs"
@@ -20,19 +21,20 @@ use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use clap::{Args as _, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use starling_harness::cli::{self, Commands, USAGE};
 use starling_harness::output;
 use starling_harness::subject::NoFlags;
 
 use file::{File, Given, Problem};
 use location::Location;
+use one_line::OneLine;
 
 /// The most mistakes that are shown at once.
 const PROBLEMS_MAX: usize = 50;
 
 /// Runs the services in starling.yml or compose.yaml under seeded faults, and checks what their
-/// clients see.
+/// clients see. `explore -- COMMAND` tests one command, and needs no file.
 #[derive(Debug, Parser)]
 #[command(version, disable_help_subcommand = true)]
 struct Arguments {
@@ -43,6 +45,8 @@ struct Arguments {
     images: Option<Images>,
     #[command(subcommand)]
     command: Command,
+    #[arg(skip)]
+    one_line: OneLine,
 }
 
 #[derive(Debug, Subcommand)]
@@ -109,8 +113,17 @@ fn main() -> ExitCode {
     parse().map_or_else(|error| cli::refuse(&error), execute).into()
 }
 
+/// All commands and options. The harness knows none of those for a command.
+fn grammar() -> clap::Command {
+    Arguments::command().mut_subcommand("explore", OneLine::augment_args)
+}
+
 fn parse() -> Result<Arguments, clap::Error> {
-    let mut arguments = Arguments::try_parse()?;
+    let matches = grammar().try_get_matches()?;
+    let mut arguments = Arguments::from_arg_matches(&matches)?;
+    if let Some(own) = matches.subcommand_matches("explore") {
+        arguments.one_line = OneLine::from_arg_matches(own)?;
+    }
     // To a parser that knows no command, all words from the command on are foreign.
     let options = Vec::from_iter(Arguments::command().get_arguments().cloned());
     let leading =
@@ -119,7 +132,14 @@ fn parse() -> Result<Arguments, clap::Error> {
     Ok(arguments)
 }
 
-fn execute(Arguments { location, images, command }: Arguments) -> u8 {
+fn execute(Arguments { mut location, images, mut command, one_line }: Arguments) -> u8 {
+    if one_line.has_command() {
+        match describe_command(&one_line, &location, &mut command) {
+            Ok(saved) => location = saved,
+            Err(code) => return code,
+        }
+    }
+    location.follow_plan(command.plan());
     if let Some(bundle) = location.bundle(command.plan()) {
         return execute_bundle(&bundle, command).unwrap_or_else(|code| code);
     }
@@ -178,6 +198,30 @@ fn execute(Arguments { location, images, command }: Arguments) -> u8 {
             }
         }
     }
+}
+
+/// Saves the file that `one_line` stands for, and returns its location. The error is an exit code.
+fn describe_command(
+    one_line: &OneLine,
+    location: &Location,
+    command: &mut Command,
+) -> Result<Location, u8> {
+    let refuse = |why: &str| {
+        output::notice(why);
+        USAGE
+    };
+    if !location.words().is_empty() {
+        return Err(refuse(
+            "a command after `--` takes the place of a file: remove -f and --profile",
+        ));
+    } else if one_line.print_file {
+        output::line(one_line.text().trim_end());
+        return Err(0);
+    }
+    let failures =
+        if let Command::Harness(own) = command { own.failures_of_explore() } else { None };
+    let saved = one_line.save(failures.expect("only `explore` takes a command"));
+    saved.map(Location::of).map_err(|why| refuse(&why))
 }
 
 /// Runs a command on the files of a bundle. Both results are exit codes.
@@ -240,7 +284,11 @@ fn own_name(location: &Location) -> String {
 fn read(paths: &[PathBuf], given: Given, name: &str) -> Option<&'static File> {
     let (path, is_first) = (&paths[0], given.images.is_empty());
     if path.try_exists().is_ok_and(|exists| !exists) {
-        output::notice(&format!("there is no {}: `{name} init` writes one", path.display()));
+        output::notice(&format!(
+            "there is no {}: `{name} init` writes one. To test a command without one, put it behind \
+             `explore --`",
+            path.display()
+        ));
         return None;
     }
     let shell = std::env::vars_os()
@@ -261,7 +309,11 @@ fn read(paths: &[PathBuf], given: Given, name: &str) -> Option<&'static File> {
 fn tell(path: &Path, mut problems: Vec<Problem>) {
     problems.sort();
     problems.dedup();
-    problems.iter().take(PROBLEMS_MAX).for_each(|problem| output::notice(&problem.in_file(path)));
+    for problem in problems.iter().take(PROBLEMS_MAX) {
+        // Nobody has written that file, so its lines say nothing.
+        let is_saved = path.ends_with(one_line::FILE);
+        output::notice(&if is_saved { problem.text().to_owned() } else { problem.in_file(path) });
+    }
     if problems.len() > PROBLEMS_MAX {
         output::notice(&format!("and {} more", problems.len() - PROBLEMS_MAX));
     }
@@ -311,7 +363,7 @@ mod tests {
                 else {
                     continue;
                 };
-                let parsed = Arguments::try_parse_from(shlex::split(&line[at..]).unwrap());
+                let parsed = grammar().try_get_matches_from(shlex::split(&line[at..]).unwrap());
                 assert!(parsed.is_ok(), "{}: {line}: {parsed:?}", page.display());
                 checked += 1;
             }

@@ -64,6 +64,34 @@ fn explore_finds_each_mistake_of_the_shop_and_no_other() {
 }
 
 #[test]
+fn one_line_finds_each_bug_that_the_manual_names() {
+    let folder = tempfile::tempdir().unwrap();
+    let shell = |line: &str| {
+        let mut command = Command::new("sh");
+        command.args(["-ec", &format!("PATH=$PWD/env/bin:/usr/bin; {line}")]).current_dir(&folder);
+        command.env("PROGRAM", env!("CARGO_BIN_EXE_starling-test")).env("HOME", folder.path());
+        command.output().unwrap()
+    };
+    let install = "python3 -m venv env; env/bin/pip install black==26.12.0 Django==5.2.20 \
+                   dulwich==1.2.22";
+    assert!(shell(install).status.success());
+    let repository = "git init -qb main; git -c user.name=a -c user.email=a@example.org commit \
+                      --allow-empty -qm one";
+    let settings = "echo \"SECRET_KEY='k'; INSTALLED_APPS=['django.contrib.sessions']; DATABASES=\
+                    {'default': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': 'db'}}\" > s.py";
+    for (set_up, line, sentence) in [
+        ("seq 9999 > f", "xz f", "f is missing, and f.xz is empty"),
+        ("echo 'x=[1,2]' > app.py", "black app.py", "after it truncates app.py: app.py is empty"),
+        (repository, "dulwich pack-refs --all", "main is missing, and .git/packed-refs is missing"),
+        (settings, "python -m django migrate --settings s", "\"django_session\" already exists"),
+    ] {
+        let output = shell(&format!("cd $(mktemp -dp .); {set_up}; $PROGRAM explore -- {line}"));
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.code() == Some(1) && text.contains(sentence), "{line}: {text}");
+    }
+}
+
+#[test]
 fn etcd_is_linearizable() {
     assert_eq!(run("etcd", &[], "sweep --seeds 1..11"), 0);
 }

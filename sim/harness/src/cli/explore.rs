@@ -1,5 +1,6 @@
 //! The command `explore`: runs a [trial](crate::explore), and then each fault at each of its steps.
 
+mod classes;
 mod results;
 
 use self::results::Results;
@@ -80,7 +81,7 @@ impl<S: Subject> Cli<'_, S> {
         }
 
         let mut gaps = gaps::of(subject, &trial, &coverage);
-        forbidden.extend(nodes.is_empty().then_some("first_start"));
+        forbidden.extend((nodes.is_empty() && !subject.is_task()).then_some("first_start"));
         if !forbidden.is_empty() {
             gaps.push(Gap::ForbiddenKinds(forbidden.into_iter().collect()));
         }

@@ -122,6 +122,12 @@ impl<F: clap::Args> Commands<F> {
         }
     }
 
+    /// The folder that `explore` was given for its plans. It can also be set.
+    #[doc(hidden)]
+    pub const fn failures_of_explore(&mut self) -> Option<&mut Option<PathBuf>> {
+        if let Self::Any(Command::Explore(own)) = self { Some(&mut own.failures) } else { None }
+    }
+
     /// True if the command reads from the user's terminal.
     #[doc(hidden)]
     pub fn is_interactive(&self) -> bool {

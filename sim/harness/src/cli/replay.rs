@@ -104,6 +104,9 @@ impl<S: Subject> Cli<'_, S> {
         let figures = figures.map(|figures| figures.render()).unwrap_or_default();
         output::line(summary.render(&figures, Duration::from_millis(report.real_ms), 1).trim_end());
         output::line(&format!("\n{what}: {}", report.line()));
+        if let Some(damage) = &report.damage {
+            output::line(&damage.after(&plan.header().about));
+        }
         if !report.explanation.is_empty() {
             output::line(&format!("\n{}", report.with_evidence(&report.explanation)));
         }

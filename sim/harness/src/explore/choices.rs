@@ -90,7 +90,7 @@ pub(crate) fn of<P: Plan>(subject: &dyn Exploring<P>, plan: &P, steps: &[Taken])
             Medium::Disk => {
                 chooser.disk_errors();
                 chooser.signals();
-                if taken.call.is_some_and(Call::can_wait) {
+                if taken.call.is_some_and(Call::can_wait) && !subject.is_task() {
                     chooser.races();
                 }
             }

@@ -137,7 +137,8 @@ pub(crate) fn of<P: Plan>(subject: &dyn Exploring<P>, trial: &P, coverage: &Cove
             unfit.push(kind.name());
         }
     }
-    gaps.extend((!unfit.is_empty()).then_some(Gap::UnfitKinds(unfit)));
+    // A command has each kind by default, also if it never syncs.
+    gaps.extend((!unfit.is_empty() && !subject.is_task()).then_some(Gap::UnfitKinds(unfit)));
     gaps.extend((!of_sweeps.is_empty()).then_some(Gap::KindsOfSweeps(of_sweeps)));
 
     let repeats = coverage.steps.iter().filter_map(|taken| taken.repeat.as_ref());

@@ -58,7 +58,8 @@ pub(crate) enum Keeps {
 }
 
 /// The faults of a disk and of its programs, by what a program may promise about them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Class {
     /// SIGKILL, SIGINT or SIGTERM.
@@ -70,7 +71,8 @@ pub enum Class {
 }
 
 impl Class {
-    pub(crate) fn of(what: &FaultKind) -> Self {
+    /// That of `what`.
+    pub fn of(what: &FaultKind) -> Self {
         if what.kind() == Fault::PowerLoss {
             Self::PowerLoss
         } else if [Fault::Crash, Fault::Signal].contains(&what.kind()) {

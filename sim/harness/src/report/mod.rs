@@ -1,5 +1,6 @@
 //! The result of one run: small, plain data that a child process hands to the sweep.
 
+pub(crate) mod damage;
 pub(crate) mod recording;
 pub(crate) mod steps;
 
@@ -84,6 +85,9 @@ pub struct Report {
     /// Of a probe: the hash of the disk and the acks that its fault has left.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) state: Option<u64>,
+    /// The first finding, if that is about the files of a command.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) damage: Option<damage::Damage>,
 }
 
 /// Lines from a machine: its lost writes, its output, or a log file.
@@ -174,6 +178,7 @@ impl Report {
             steps: Vec::new(),
             tests: steps::TestResult::default(),
             state: None,
+            damage: None,
         }
     }
 

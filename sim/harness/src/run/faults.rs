@@ -217,6 +217,11 @@ impl Faults {
         !lock(&self.state).active.is_empty()
     }
 
+    pub(super) fn only_begun(&self) -> Option<FaultKind> {
+        let begun = &lock(&self.state).begun;
+        self.common(*begun.first().filter(|_| begun.len() == 1)?).cloned()
+    }
+
     /// False also if there is no fault.
     pub(super) fn have_all_begun(&self) -> bool {
         lock(&self.state).begun.len() >= self.course().first_outage.max(1)

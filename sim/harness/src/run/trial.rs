@@ -9,8 +9,8 @@ use starling_world::{system, time};
 
 use super::faults::EndProbe;
 use super::{Cluster, Faults, Workload, lock};
-use crate::plan::Fault;
 use crate::plan::step::Step;
+use crate::plan::{Fault, FaultKind};
 
 const LOOK: Duration = Duration::from_millis(50);
 /// After its faults, a trial ends when no step with a new name has come for this long.
@@ -33,6 +33,11 @@ pub(super) fn follow(faults: &Arc<Faults>) {
 /// Adds a fault whose step has not come yet. The run is then that of the plan with this fault.
 pub(crate) fn add_fault(fault: Fault, step: Step, end: Option<EndProbe>) {
     FAULTS.with_borrow(Weak::upgrade).expect("a trial is under way").add(fault, step, end);
+}
+
+/// The fault that has begun in the run on this thread, if it is the only one.
+pub fn only_fault() -> Option<FaultKind> {
+    FAULTS.with_borrow(Weak::upgrade)?.only_begun()
 }
 
 /// Waits until the clients have finished.

@@ -96,6 +96,12 @@ pub(super) const TOP: &[Key] = &[
         Named(&Keys(&[&[("name", Text, "Volumes with the same one are the same.")]])),
         "Named volumes, as in Compose. They need no declaration.",
     ),
+    (
+        "project_directory",
+        Text,
+        "In the first file: the folder that is mounted at `/app`, and from which paths count. \
+         Default: that of the file.",
+    ),
     ("name", Text, "Has no effect."),
     ("secrets", Named(&Keys(&[SECRET])), "By name, each with `file`, `environment` or `content`."),
     ("configs", Named(&Keys(&[SECRET])), "The same as `secrets`."),
@@ -188,6 +194,11 @@ pub(super) const SERVICE: &[Key] = &[
         "script",
         Either(&[Text, Keys(&[SCRIPT])]),
         "With `true`, or with the keys of a script, it [is a script](tests.md#a-service-with-tests).",
+    ),
+    (
+        "task",
+        Either(&[Text, Keys(&[TASK])]),
+        "With `true`, or with its [keys](#tasks), its command is [under test](commands.md) itself.",
     ),
     ("faults", TEXTS, "Its faults, in place of those of the file."),
     (
@@ -455,6 +466,21 @@ pub(super) const SCRIPT: &[Key] = &[
         "inconclusive",
         TEXTS,
         "The exit codes that neither pass nor fail, as for a service that is down. Default: 75.",
+    ),
+];
+
+pub(super) const TASK: &[Key] = &[
+    ("files", TEXTS, "The files and folders that it may change. Default: all of `/app`."),
+    (
+        "check",
+        Text,
+        "A line for `sh` that must exit with 0 after each fault. Default: a comparison with the \
+         undisturbed run.",
+    ),
+    (
+        "timeout",
+        Text,
+        "The simulated time in which the command and the check must end. Default: 60s.",
     ),
 ];
 

@@ -27,6 +27,7 @@ pub(crate) mod service;
 mod shape;
 mod sharing;
 pub(crate) mod strict;
+pub(crate) mod task;
 pub(crate) mod test_commands;
 #[cfg(test)]
 mod tests;
@@ -81,6 +82,10 @@ type Read<T> = Result<T, Problem>;
 impl Problem {
     fn new(line: usize, text: impl Into<String>) -> Self {
         Self { origin: None, line, text: text::shown(&text.into()) }
+    }
+
+    pub(crate) fn text(&self) -> &str {
+        &self.text
     }
 
     /// As compilers write it, so that editors go to the line.
@@ -148,6 +153,11 @@ pub(crate) struct Mutant {
 }
 
 impl File {
+    /// True if its only service is a command under test.
+    pub(crate) fn has_task(&self) -> bool {
+        self.services.iter().any(|one| one.task.is_some())
+    }
+
     /// Reads the first file of `paths`, with the others on top of it.
     pub(crate) fn read(paths: &[PathBuf], given: Given) -> Result<Self, Vec<Problem>> {
         let unreadable =
@@ -156,10 +166,13 @@ impl File {
         let variables = Variables { values: given.shell.clone(), ..Variables::default() };
         let variables =
             variables.with_defaults(&folder, None).map_err(|why| Problem::new(0, why))?;
+        let own_folder = folder;
+        let folder = project_directory(&paths[0], &own_folder, &variables)?;
         let shared =
             Shared { shims: Shims(given.shims.clone().into()), given, ..Shared::default() };
         let context = |variables| Context {
             folder: &folder,
+            own_folder: &own_folder,
             variables,
             layout: Layout(Vec::new()),
             root: Node::default(),
@@ -240,6 +253,19 @@ impl File {
     }
 }
 
+/// The folder from which the paths in the file at `path` count. The file lies in `own`.
+fn project_directory(path: &Path, own: &Path, variables: &Variables) -> Read<PathBuf> {
+    // The reader of the whole file says what is wrong with it.
+    let root = text::read(path).ok().and_then(|text| yaml::parse(&text, None).ok());
+    let Some(node) = root.as_ref().and_then(|root| root.get("project_directory")) else {
+        return Ok(own.to_owned());
+    };
+    let text = variables.clone().expand(node.text()).map_err(|why| node.problem(why))?;
+    // Without the dot, a file would pass for a folder.
+    host_files::canonical(&own.join(&text).join("."))
+        .map_err(|error| node.problem(format!("cannot read the folder {text}: {error}")))
+}
+
 /// The JSON Schema of the file.
 pub(crate) fn schema() -> serde_json::Value {
     let mut schema = keys::FILE.schema();
@@ -252,8 +278,10 @@ pub(crate) fn schema() -> serde_json::Value {
 
 /// What the readers of all parts share.
 struct Context<'a> {
-    /// The folder of the file.
+    /// The folder of the file, or its `project_directory`.
     folder: &'a Path,
+    /// The folder of the file in any case.
+    own_folder: &'a Path,
     variables: Variables,
     layout: Layout,
     /// All files as one, with the values of their variables.

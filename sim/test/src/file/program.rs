@@ -240,6 +240,16 @@ impl<'a> Surroundings<'a> {
         Ok(self.spin_limit.into_iter().fold(program, Program::spin_limit))
     }
 
+    /// Lets later commands run the program `name`, if there is one.
+    pub(super) fn offer(&mut self, name: &str) {
+        self.find(name).ok();
+    }
+
+    /// True if a program that was asked for is installed in the guest's `folder`.
+    pub(super) fn runs_from(&self, folder: &Path) -> bool {
+        self.path.iter().chain(&self.extras.installed).any(|path| path.starts_with(folder))
+    }
+
     /// The text of the script that a command runs, if it runs one.
     fn script(&self, program: &Path, arguments: &[String]) -> Option<String> {
         let contents = |path: &Path| match self.disk.0.get(path) {

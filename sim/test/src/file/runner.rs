@@ -32,6 +32,11 @@ pub(crate) enum Caller {
     Workload,
     /// With its path.
     TestCommand(PathBuf),
+    Task,
+    /// The check of a task.
+    Check {
+        has_succeeded: bool,
+    },
 }
 
 impl Runner {

@@ -218,6 +218,7 @@ fn the_manual_has_each_key() {
         keys::REQUEST,
         keys::SCRIPT,
         keys::PLACE,
+        keys::TASK,
     ];
     let mut parts = text.split(begin);
     let mut current = parts.next().unwrap().to_owned();
@@ -239,6 +240,7 @@ fn the_files_of_the_manual_and_the_examples_have_no_mistake() {
     let mut checked = 0;
     for page in [
         "../../README.md",
+        "../docs/commands.md",
         "../docs/tutorial.md",
         "../docs/starling-yml.md",
         "../docs/deploys.md",

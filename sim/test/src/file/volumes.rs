@@ -202,7 +202,7 @@ pub(super) fn is_ours(name: &str) -> bool {
 }
 
 /// A mount of nothing, so that no real file shows through what the disk has at `target`.
-fn hiding(target: PathBuf) -> Mount {
+pub(super) fn hiding(target: PathBuf) -> Mount {
     Mount::volume("/dev/null".into(), target, false)
 }
 

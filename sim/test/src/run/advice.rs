@@ -82,7 +82,7 @@ pub(super) fn notes(file: &File) -> impl Iterator<Item = &'static str> {
         ),
     ]
     .into_iter()
-    .filter_map(|(applies, note)| applies.then_some(note))
+    .filter_map(|(applies, note)| (applies && !file.has_task()).then_some(note))
 }
 
 /// True if the file has resets, and none of the other faults of middleboxes.

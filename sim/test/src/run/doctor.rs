@@ -16,7 +16,7 @@ use starling_harness::sweep::{self, Summary};
 use starling_harness::{Fault, Faults, Sim, output};
 
 use super::test_commands::{self, Choice};
-use super::{advice, models, script, service};
+use super::{advice, models, script, service, task};
 use crate::file::script::When;
 use crate::file::{File, Problem};
 
@@ -58,6 +58,9 @@ pub(crate) fn doctor(file: &'static File, path: &Path, name: &str, limit: Durati
         });
         earlier.pop_if(|_| !works);
     }
+    if file.has_task() {
+        doctor.clients("task", &[], |sim| task::add(sim, file));
+    }
     doctor.test_commands();
     super::check_host();
     advice::notes(file).for_each(|note| output::line(&format!("note       {note}")));
@@ -66,8 +69,9 @@ pub(crate) fn doctor(file: &'static File, path: &Path, name: &str, limit: Durati
     {
         output::line(&format!("cost       {cost}"));
     }
+    let next = if file.has_task() { "explore" } else { "sweep" };
     match doctor.failures {
-        0 => output::line(&format!("\nNothing is in the way. Next: {name} sweep")),
+        0 => output::line(&format!("\nNothing is in the way. Next: {name} {next}")),
         count => output::line(&format!("\n{count} to fix. Then again: {name} doctor")),
     }
     (doctor.failures > 0).into()
@@ -116,8 +120,8 @@ impl Doctor<'_> {
             }
         }
         for (_, one) in services.iter().enumerate().filter(|(at, _)| !self.idle.contains(at)) {
-            let has_check =
-                one.runs_once || !one.ports.is_empty() || one.replicas[0].ready.is_some();
+            let ends = one.runs_once || one.task.is_some();
+            let has_check = ends || !one.ports.is_empty() || one.replicas[0].ready.is_some();
             let remark = if has_check { "" } else { ", but it has no `ready`" };
             let trust = if one.has_image && one.is_trusted() { " (trusted)" } else { "" };
             output::line(&format!("ok         service {}{trust}{remark}", one.name));

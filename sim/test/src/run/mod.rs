@@ -24,6 +24,7 @@ mod script;
 mod service;
 mod setup;
 mod strict;
+mod task;
 mod test_commands;
 mod values;
 mod wire;
@@ -62,6 +63,7 @@ fn simulation(file: &'static File) -> Sim {
             models::add(sim, file, workload, workload.clients, workload.rate);
         }
         file.scripts.iter().for_each(|one| script::add(sim, file, one, one.when));
+        task::add(sim, file);
         test_commands::add(sim, file, test_commands::Choice::Drawn);
         file.mutants.iter().for_each(|mutant| sim.mutant(&mutant.name, &mutant.about));
         file.duration.inspect(|duration| sim.length(*duration));

@@ -30,6 +30,7 @@ mod scripts;
 mod services;
 mod starts;
 mod strict;
+mod tasks;
 mod test_commands;
 mod tiny;
 mod verdicts;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use super::classes;
 use crate::cli::arguments::ExploreArguments;
 use crate::cli::ci_files::CiFiles;
 use crate::cli::{Cli, CommandError, screen};
@@ -14,7 +15,8 @@ use crate::explore::gaps::Gap;
 use crate::explore::search::{self, Results as _};
 use crate::page::sequence::Outcome;
 use crate::page::{Page, Story};
-use crate::plan::Plan as _;
+use crate::plan::step::Class;
+use crate::plan::{Cause, Plan as _};
 use crate::report::recording::recorded;
 use crate::report::steps::Doubt;
 use crate::report::{NOT_INJECTED, Report, Verdict};
@@ -65,6 +67,8 @@ struct Group {
     title: String,
     /// Their places among the findings.
     places: Vec<usize>,
+    /// Only a task has groups for each class.
+    class: Option<Class>,
 }
 
 impl<S: Subject> search::Results<S::Plan> for Results<'_, S> {
@@ -78,9 +82,13 @@ impl<S: Subject> search::Results<S::Plan> for Results<'_, S> {
             output::line(&format!("{word:<10} {run}  ({} ms)", report.cpu_ms));
         }
         if report.verdict != Verdict::Ok {
+            let class = match plan.faults().pop().map(|fault| fault.what) {
+                Some(Cause::Common(what)) if self.is_task() => Some(Class::of(&what)),
+                Some(_) | None => None,
+            };
             let finding = self.save(name, plan, &report)?;
             let Some(alike) = self.known.runs_like(&report) else {
-                self.add_failure(finding, &report);
+                self.add_failure(finding, &report, class);
                 return Ok(Outcome::Failed);
             };
             alike.push(finding);
@@ -148,6 +156,10 @@ impl<'a, S: Subject> Results<'a, S> {
         }
     }
 
+    fn is_task(&self) -> bool {
+        self.cli.subject.exploring().is_some_and(|subject| subject.is_task())
+    }
+
     fn count(&mut self, report: &Report) {
         self.runs += 1;
         self.cpu_ms += report.cpu_ms;
@@ -188,32 +200,34 @@ impl<'a, S: Subject> Results<'a, S> {
             violated: report.violated.clone(),
             digest: report.digest.clone(),
             real_ms: report.cpu_ms,
+            damage: report.damage.clone(),
             ..Report::broken(report.verdict, report.explanation.clone())
         };
         Ok(Finding { run, again: self.cli.replay_line(&file), plan: file, report, needs: None })
     }
 
     /// The first one of a group is printed at once.
-    fn add_failure(&mut self, mut finding: Finding, report: &Report) {
+    fn add_failure(&mut self, mut finding: Finding, report: &Report, class: Option<Class>) {
         let first = report.explanation.split("\n\n[").next().unwrap_or_default();
         // One script may check many things, and only its output tells them apart.
-        let error = symptom::last_error(first).unwrap_or_default().trim();
-        let symptom = (report.symptom(), symptom::detail(first), symptom::pattern(error));
+        let error = match &report.damage {
+            Some(damage) => &damage.error,
+            None => symptom::last_error(first).unwrap_or_default().trim(),
+        };
+        // A command may do the same damage to many files.
+        let detail = report.damage.is_none().then(|| symptom::detail(first));
+        let symptom = (report.symptom(), detail, symptom::pattern(error), class);
         let (symptom, place) = (format!("{symptom:?}"), self.failures());
         if let Some(group) = self.groups.iter_mut().find(|group| group.symptom == symptom) {
             group.places.push(place);
         } else {
-            output::line(&format!("\nFAILED  {}", finding.run));
-            screen::lines(report)
-                .iter()
-                .for_each(|line| output::line(format!("  {line}").trim_end()));
-            output::line(&format!("  again: {}\n", finding.again));
+            print_failure(&finding, report);
             let mut title = finding.title();
             if !error.is_empty() && !report.violated.is_empty() {
                 title += &format!(": {}", shorten(error, 120));
             }
             finding.report.evidence.clone_from(&report.evidence);
-            self.groups.push(Group { symptom, title, places: vec![place] });
+            self.groups.push(Group { symptom, title, places: vec![place], class });
         }
         self.findings.failed.push(finding);
     }
@@ -225,12 +239,15 @@ impl<'a, S: Subject> Results<'a, S> {
         report: Report,
     ) -> Result<Verdict, CommandError> {
         let plan = trial.clone().with(|header| header.about = "no fault".to_owned());
-        self.add_failure(self.save("0", plan, &report)?, &report);
-        let line = "The run without faults fails, so no fault was tried. A test must pass twice in a \
-                    row and then again, and an audit after each time.";
+        self.add_failure(self.save("0", plan, &report)?, &report, None);
+        let mut line = "The run without faults fails, so no fault was tried.".to_owned();
+        if !self.is_task() {
+            line +=
+                " A test must pass twice in a row and then again, and an audit after each time.";
+        }
         let details = self.groups.iter().map(|group| self.paragraph(group)).collect();
-        self.write_all(trial, &Coverage::new(Vec::new(), Vec::new()), line, details)?;
-        output::line(line);
+        self.write_all(trial, &Coverage::new(Vec::new(), Vec::new()), &line, details)?;
+        output::line(&line);
         Ok(report.verdict)
     }
 
@@ -247,7 +264,7 @@ impl<'a, S: Subject> Results<'a, S> {
         if !interrupt::has_come() {
             self.cli.repeat_groups(&mut self.findings, options)?;
         }
-        let mut paragraphs = Vec::from_iter(self.groups.iter().map(|group| self.paragraph(group)));
+        let mut paragraphs = self.paragraphs(coverage);
         paragraphs.extend(self.known.lines().map(|line| format!("known      {line}")));
         if let Some(why) = untested(coverage) {
             paragraphs.push(format!("FAILED     {why}"));
@@ -285,7 +302,53 @@ impl<'a, S: Subject> Results<'a, S> {
         Ok(self.verdict())
     }
 
+    /// A paragraph for each group. Those of a task stand below the headings of their classes.
+    fn paragraphs(&self, coverage: &Coverage) -> Vec<String> {
+        let of = |class| self.groups.iter().filter(move |group| group.class == class);
+        let mut all = Vec::from_iter(of(None).map(|group| self.paragraph(group)));
+        for (class, count) in self.classes(coverage) {
+            all.push(classes::heading(class, count));
+            all.extend(of(Some(class)).map(|group| self.paragraph(group)));
+        }
+        all
+    }
+
+    fn classes(&self, coverage: &Coverage) -> BTreeMap<Class, classes::Count> {
+        if self.is_task() { classes::counts(coverage) } else { BTreeMap::new() }
+    }
+
+    /// The failure among those at `places` that a real kernel shows most surely, and how.
+    fn damage_paragraph(&self, places: &[usize]) -> Option<String> {
+        const OTHERS_MAX: usize = 3;
+        let findings = places.iter().map(|at| &self.findings.failed[*at]);
+        let all = findings.filter_map(|finding| Some((finding, finding.report.damage.as_ref()?)));
+        let (finding, damage) = all.clone().min_by_key(|(finding, damage)| {
+            (damage.real.is_none(), damage.caveats.len(), damage.at_ns, &finding.run)
+        })?;
+        let mut lines = vec![format!("  {}", damage.after(&finding.run))];
+        if places.len() > 1 {
+            lines.push(format!("and {} more like this", places.len() - 1));
+        }
+        let mut others = BTreeMap::new();
+        for sentence in all.map(|(_, other)| &other.sentence) {
+            others.entry(symptom::pattern(sentence)).or_insert(sentence);
+        }
+        others.remove(&symptom::pattern(&damage.sentence));
+        lines.extend(others.values().take(OTHERS_MAX).map(|other| format!("also:  {other}")));
+        lines.extend(damage.real_lines());
+        if damage.real.is_none() {
+            let until = format!("{:.6}s", damage.at_ns as f64 / 1e9);
+            let replay = ["replay", &finding.plan.to_string_lossy(), "--until", &until];
+            lines.push(format!("files: {}", self.cli.program.line(&replay)));
+        }
+        lines.push(format!("again: {}", finding.again));
+        Some(lines.join("\n    "))
+    }
+
     fn paragraph(&self, Group { title, places, .. }: &Group) -> String {
+        if let Some(paragraph) = self.damage_paragraph(places) {
+            return paragraph;
+        }
         let runs = Vec::from_iter(places.iter().map(|at| self.findings.failed[*at].run.clone()));
         let again = &self.findings.failed[places[0]].again;
         format!("failed     {}\nagain      {again}", self.listed(title, &runs))
@@ -329,13 +392,19 @@ impl<'a, S: Subject> Results<'a, S> {
         self.findings.digest = format!("{:016x}", self.digest as u64);
         let doubts =
             BTreeMap::from_iter(self.doubts.iter().map(|(doubt, runs)| (doubt.name(), runs)));
-        let own = [
+        let mut own = vec![
             ("faults", json!(coverage.tally())),
             ("inconclusive", json!(doubts)),
             ("left_out", self.gaps.iter().map(Gap::sentence).collect()),
             ("interrupted", interrupt::has_come().into()),
         ];
-        let remarks = [self.reservations(), vec![line.to_owned()]].concat().join("\n");
+        let mut remarks = self.reservations();
+        if self.is_task() {
+            own.push(("classes", json!(self.classes(coverage))));
+            remarks.extend(self.paragraphs(coverage));
+        }
+        remarks.push(line.to_owned());
+        let remarks = remarks.join("\n");
         let Self { findings, known, summary, skipped, .. } = &*self;
         let remarks = format!("\n{}\n", block(&remarks));
         CiFiles { findings, known, summary, skipped, own: &own, remarks }
@@ -365,6 +434,16 @@ impl<'a, S: Subject> Results<'a, S> {
         output::line(&format!("page       {}", file.display()));
         Ok(())
     }
+}
+
+/// The way to repeat a damage follows when the search ends, and its best example is known.
+fn print_failure(finding: &Finding, report: &Report) {
+    if let Some(damage) = &report.damage {
+        return output::line(&format!("FAILED  {}", damage.after(&finding.run)));
+    }
+    output::line(&format!("\nFAILED  {}", finding.run));
+    screen::lines(report).iter().for_each(|line| output::line(format!("  {line}").trim_end()));
+    output::line(&format!("  again: {}\n", finding.again));
 }
 
 /// Why a search has tested nothing. With more shards than faults, the other shards do the testing.

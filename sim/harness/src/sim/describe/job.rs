@@ -41,6 +41,8 @@ pub struct Job {
     pub(crate) relayed: Option<Arc<dyn Fn(Mark) -> Unstated + Send + Sync>>,
     /// A trial may hold it, and repeat its requests.
     pub(crate) is_carried: bool,
+    /// It is the command under test, so a trial runs it only once.
+    pub(crate) is_task: bool,
 }
 
 impl Job {
@@ -66,6 +68,7 @@ impl Job {
             #[cfg(madsim)]
             relayed: None,
             is_carried: false,
+            is_task: false,
             run: Arc::new(move || Box::pin(run())),
         }
     }
@@ -112,6 +115,12 @@ impl Job {
         set_up: impl Fn() -> F + Send + Sync + 'static,
     ) -> Self {
         Self { set_up: Some(Arc::new(move || Box::pin(set_up()))), ..self }
+    }
+
+    /// Makes it the command under test. It need not pass after the faults, or twice.
+    #[must_use]
+    pub fn task(self) -> Self {
+        Self { is_task: true, ..self }
     }
 
     /// Lets it run again and again, as long as faults go on.

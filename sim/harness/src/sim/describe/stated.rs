@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::report::damage::Damage;
 use crate::report::{INVARIANT, REQUIRED, Report};
 
 /// One evaluation of an assertion. A run gets it as an observation.
@@ -18,6 +19,8 @@ pub struct Stated {
     pub details: String,
     /// The cases that it stands for: those checked, and those exempt for a reason. Empty: one case.
     pub cases: Vec<(Option<String>, u32)>,
+    /// Of a violation by the files of a command.
+    pub damage: Option<Box<Damage>>,
 }
 
 /// What an assertion demands.
@@ -35,7 +38,7 @@ pub enum Demand {
 impl Stated {
     /// An evaluation, or with `None` a declaration.
     pub fn new(name: &str, demand: Demand, holds: Option<bool>, details: String) -> Self {
-        Self { name: name.to_owned(), demand, holds, details, cases: Vec::new() }
+        Self { name: name.to_owned(), demand, holds, details, cases: Vec::new(), damage: None }
     }
 
     pub(crate) fn is_violation(&self) -> bool {

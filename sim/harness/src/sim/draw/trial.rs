@@ -57,7 +57,7 @@ impl Exploring<Script> for Sim {
         add(&tests, Some(BEGIN_MS));
         // A test may delete the data of its last run, so the audits also come before it.
         add(&audits, None);
-        if !tests.is_empty() {
+        if !tests.is_empty() && !self.is_task() {
             add(&tests, None);
             add(&audits, None);
         }
@@ -66,7 +66,9 @@ impl Exploring<Script> for Sim {
 
     fn about(&self, trial: &Script) -> String {
         let (mut work, audits) = (self.job_names(true), self.job_names(false));
-        work.iter_mut().for_each(|name| name.insert_str(0, "the script "));
+        if !self.is_task() {
+            work.iter_mut().for_each(|name| name.insert_str(0, "the script "));
+        }
         work.extend(self.script.is_some().then(|| "the script".to_owned()));
         let operations = trial.operations.iter().filter(|one| !one.overtakes).count();
         if operations > 0 {
@@ -128,6 +130,10 @@ impl Exploring<Script> for Sim {
     fn nodes_with_first_start(&self, plan: &Script) -> Vec<NodeNo> {
         let roles = self.roles.iter().filter(|role| !role.spares_first_start);
         roles.flat_map(|role| plan.nodes_of(Some(&role.name))).collect()
+    }
+
+    fn is_task(&self) -> bool {
+        self.jobs.iter().any(|job| job.is_task)
     }
 
     fn weaker(&self, trial: &Script) -> Option<(Script, &'static str)> {

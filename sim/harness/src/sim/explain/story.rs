@@ -108,9 +108,10 @@ pub(crate) fn story(sim: &Sim, plan: &Script) -> Story {
         found.map(|one| format!("[{}] {}", one.invariant.1, one.violation.text)).collect();
     if let Some(lead) = lead {
         let (text, name) = (&lead.violation.text, &lead.invariant.1);
-        (story.sentence, story.details) = match lead.observation {
-            Some(_) => (format!("\"{name}\" is violated."), vec![split(text).0]),
-            None => split(text),
+        (story.sentence, story.details) = match (&story.report.damage, lead.observation) {
+            (Some(damage), _) => (damage.after(&plan.about), Vec::new()),
+            (None, Some(_)) => (format!("\"{name}\" is violated."), vec![split(text).0]),
+            (None, None) => split(text),
         };
         story.invariant = Some(lead.invariant.clone());
         story.proof.clone_from(&lead.proof);

@@ -138,10 +138,17 @@ impl Checked {
             if stated.is_violation() && !names[known..].contains(&stated.name) {
                 names.push(stated.name.clone());
                 let who = self.run.machine_name(seen.process.machine.number());
+                let mut text = format!("it fails on {who} at {}", seconds(seen.at_ns));
+                let mut proof = Vec::from_iter(stated.details.lines().map(str::to_owned));
+                if let Some(damage) = &stated.damage {
+                    text.clone_from(&damage.sentence);
+                    proof.extend(damage.real_lines());
+                    self.run.report.damage.get_or_insert_with(|| (**damage).clone());
+                }
                 self.found.push(Found {
                     invariant: (u8::try_from(names.len()).unwrap_or(u8::MAX), stated.name.clone()),
-                    violation: format!("it fails on {who} at {}", seconds(seen.at_ns)).into(),
-                    proof: stated.details.lines().map(str::to_owned).collect(),
+                    violation: text.into(),
+                    proof,
                     observation: Some(place),
                 });
             }

@@ -17,7 +17,8 @@ use super::placeholders::Place;
 use super::program::Surroundings;
 use super::ready::Ready;
 use super::runner::Caller;
-use super::{Context, Problem, Read, faults, images, ready, runner, test_commands, upgrade};
+use super::task::Task;
+use super::{Context, Problem, Read, faults, images, ready, runner, task, test_commands, upgrade};
 pub(crate) use hooks::Hook;
 use hooks::Scope;
 pub(super) use layout::{counts, failing_max, layout, unknown};
@@ -65,6 +66,8 @@ pub(crate) struct Service {
     pub(crate) next: Option<Box<Service>>,
     /// What runs before this version does.
     pub(crate) migration: Vec<Hook>,
+    /// With one, its program only keeps the machine up.
+    pub(crate) task: Option<Task>,
     pub(crate) missing: Vec<Problem>,
 }
 
@@ -147,7 +150,8 @@ fn version(
         start_period += ready::LISTEN_WITHIN + config.healthy_within * has_check.into();
     }
     let (mut replicas, mut missing, mut migration) = (Vec::new(), Vec::new(), Vec::new());
-    let mut has_shared_volume = false;
+    let (mut has_shared_volume, mut own_task) = (false, None);
+    let is_task = task::is_task(context, node)?;
     for index in 0..count {
         let node = context.fill(node, Some((place, index)))?;
         let mut around = Surroundings::read(context, &node, images.clone())?;
@@ -157,13 +161,20 @@ fn version(
         }
         // A migration has a disk of its own.
         around.is_prepared = false;
-        replicas.push(replica(context, &mut around, &node, (place, index), restart)?);
+        if is_task {
+            let (task, replica) = task::read(context, &mut around, &node)?;
+            own_task = Some(task);
+            replicas.push(replica);
+        } else {
+            replicas.push(replica(context, &mut around, &node, (place, index), restart)?);
+        }
         has_shared_volume |= around.has_shared_volume();
         missing.extend(around.missing);
     }
     let faults =
         node.optional("faults", |list| faults::read(list, inherited))?.unwrap_or(inherited.clone());
-    let faults = faults.for_requests_of(node)?;
+    let faults =
+        if is_task { task::faults(context, node)? } else { faults.for_requests_of(node)? };
     Ok(Service {
         name,
         replicas,
@@ -197,6 +208,7 @@ fn version(
         has_image: images.is_some(),
         ports,
         needs_port,
+        task: own_task,
         missing,
     })
 }

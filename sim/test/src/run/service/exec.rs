@@ -4,13 +4,14 @@ use std::convert::Infallible;
 
 use starling_guest::internal::{Child, Extras, has_started};
 use starling_world::net::divert::Mark;
-use starling_world::{process, system, time};
+use starling_world::{process, system, tap, time};
 use tokio::sync::{mpsc, oneshot};
 
 use super::POLL;
 use super::process::Process;
 use super::state::state;
 use crate::file::runner::{Caller, Runner};
+use crate::file::task::APP_FOLDER;
 use crate::run::assertions::tapped;
 
 /// Picks the lines of stdout that are replies.
@@ -64,7 +65,12 @@ impl Process {
                 && !started.is_closed()
             {
                 let mut program = tapped(program);
-                Extras::of(&mut program).has_result_steps = true;
+                let extras = Extras::of(&mut program);
+                extras.has_result_steps = true;
+                if let Some(task) = self.version().task.as_ref().filter(|_| caller == Caller::Task)
+                {
+                    extras.task = Some(tap::Task::new(task.name.clone(), APP_FOLDER.into()));
+                }
                 started.send(Child::marked(program, is_reply, mark)).ok();
             }
         }

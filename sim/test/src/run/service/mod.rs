@@ -95,6 +95,11 @@ fn shared_part(service: &Service) -> Option<Prepared> {
     }
 }
 
+/// The machine of the first replica of the service at `place`, once that has started.
+pub(super) fn machine(place: usize) -> Option<starling_world::process::MachineId> {
+    state(place, 0, |state| state.machine)
+}
+
 /// Syncs what any service has written since `from_ns`.
 pub(super) fn sync_all_since(file: &File, from_ns: u64) {
     for (place, service) in file.services.iter().enumerate() {

@@ -1,0 +1,320 @@
+//! `explore -- COMMAND`, and the key `task` for which it stands.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use starling_tests::needs::{SQLITE, STRACE, SYSTEM_PYTHON};
+
+/// A current directory with the files `f` and `g`, and a home beside it.
+struct Directory(tempfile::TempDir);
+
+impl Directory {
+    fn new() -> Self {
+        let directory = Self(tempfile::tempdir().unwrap());
+        fs::create_dir(directory.0.path().join("home")).unwrap();
+        directory.write("f", "old one\nold two\n");
+        directory.write("g", "other\n");
+        directory
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join("it's $my {{app}}").join(name)
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::create_dir_all(self.path(name).parent().unwrap()).unwrap();
+        fs::write(self.path(name), text).unwrap();
+    }
+
+    /// The exit code and the output of a line for Bash, which must leave the directory as it is.
+    fn shell(&self, line: &str) -> (Option<i32>, String) {
+        let (before, home) = (contents(&self.path("")), self.0.path().join("home"));
+        let mut command = Command::new("bash");
+        command.env_clear().env("PATH", "/usr/bin").env("HOME", &home).env("TMPDIR", &home);
+        command.env("PROGRAM", env!("CARGO_BIN_EXE_starling-test")).current_dir(self.path(""));
+        let output = command.args(["-c", &format!("exec 2>&1; {line}")]).output().unwrap();
+        assert_eq!(contents(&self.path("")), before, "{line}");
+        (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
+    /// Asserts the exit code of `starling-test` with these `arguments`, and parts of its output.
+    #[track_caller]
+    fn expect(&self, arguments: &str, code: i32, parts: &[&str]) -> String {
+        let (own, text) = self.shell(&format!("\"$PROGRAM\" {arguments}"));
+        assert_eq!(own, Some(code), "{arguments}:\n{text}");
+        for part in parts {
+            assert!(text.contains(part), "{arguments} lacks {part:?}:\n{text}");
+        }
+        text
+    }
+
+    /// The same for a search of a `script` for sh, with these `faults`.
+    #[track_caller]
+    fn explore(&self, faults: &str, script: &str, code: i32, parts: &[&str]) -> String {
+        let script = shlex::try_quote(script).unwrap();
+        self.expect(&format!("explore --faults {faults} -- sh -c {script}"), code, parts)
+    }
+}
+
+fn contents(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut all = BTreeMap::new();
+    for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.is_dir() {
+            all.extend(contents(&path));
+        }
+        all.insert(path.clone(), fs::read(&path).unwrap_or_default());
+    }
+    all
+}
+
+/// What follows `label` in the first line of `text` that begins with it.
+#[track_caller]
+fn labelled<'a>(text: &'a str, label: &str) -> &'a str {
+    let found = text.lines().find_map(|line| line.trim_start().strip_prefix(label));
+    found.unwrap_or_else(|| panic!("no {label} in\n{text}")).trim()
+}
+
+const ALL: &str = "kill,error,power-loss";
+
+#[test]
+fn kills_errors_and_power_losses_are_told_apart() {
+    let parts = [
+        "\nkill       none of ",
+        "\nerror      none of ",
+        "\npower loss 1 of ",
+        "a power loss takes the unsynced data right after sed has ended: f is empty\n",
+    ];
+    let directory = Directory::new();
+    let text = directory.expect("explore -- sed -i s/old/new/ f", 1, &parts);
+    directory.expect("explore --faults kill,error -- sed -i s/old/new/ f", 0, &["none fails"]);
+
+    let (_, exported) = directory.shell(labelled(&text, "files:"));
+    let files = Path::new(labelled(&exported, "disk")).join("app");
+    assert_eq!(fs::read_to_string(files.join("f")).unwrap(), "");
+    assert_eq!(fs::read_to_string(files.join("g")).unwrap(), "other\n");
+}
+
+#[test]
+fn each_rule_can_fail() {
+    for (faults, script, sentence) in [
+        ("kill", "echo new > f", "sh is killed after it truncates f: f is empty"),
+        ("kill", "rm f; echo new > f", "is killed after it removes f: f is missing"),
+        ("kill", "(echo new 1; echo new 2) > f", "f has only 6 of its 12 new bytes"),
+        ("kill", "(echo new one; echo new two) 1<> f", "f has a mix of its old and its new"),
+        ("power-loss", "gzip f", "f is missing, and f.gz is empty"),
+        ("kill", "text=$(cat f) && rm f && echo \"$text\" > h", "f is missing, and h is missing"),
+        ("error", "echo new > h; true", "it exits with 0, but h is empty"),
+        ("kill", "[ -e h ] || echo new > h", "running it again succeeds, but h is empty"),
+        ("kill", "[ -e h ] || echo new > h; grep -q new h", "running it again ends with exit code"),
+    ] {
+        Directory::new().explore(faults, script, 1, &[sentence]);
+    }
+}
+
+#[test]
+fn correct_commands_pass() {
+    for script in [
+        "echo new > t && sync t && mv t f",
+        "t=$(mktemp -p .) && date +%s%N > $t && sync $t && mv $t f",
+        "cp f f.old && sync f.old && echo new > t && sync t && mv t f",
+        "echo more >> f",
+        "mv f h",
+        "mv g g.1 && mv f g",
+        "rm f g",
+        "gzip --synchronous f",
+        "mkdir -p d && cp f g d",
+        "tar cf all.tar f g",
+        "ln -sfn f link",
+    ] {
+        Directory::new().explore(ALL, script, 0, &["all tried; none fails"]);
+    }
+}
+
+#[test]
+fn sqlite_passes_only_with_its_journal() {
+    if SQLITE.is_missing() {
+        return;
+    }
+    let directory = Directory::new();
+    let fill = "create table t as select value, hex(zeroblob(900)) from generate_series(1, 9)";
+    let made = Command::new("/usr/bin/sqlite3").arg(directory.path("db")).arg(fill).status();
+    assert!(made.unwrap().success());
+    let line = |flags: &str, mode: &str| {
+        format!("explore {flags} -- sqlite3 db 'pragma journal_mode={mode}; update t set value=-1'")
+    };
+    directory.expect(&line("", "delete"), 0, &["none fails", "old-or-new:journal"]);
+    directory.expect(&line("", "wal"), 0, &["none fails"]);
+    directory.expect(&line("", "off"), 1, &["db has a mix of its old and its new contents"]);
+}
+
+#[test]
+fn only_another_new_file_can_be_a_journal_and_it_excuses_no_lost_bytes() {
+    let overwrite = "(echo new one; echo new two) 1<> f";
+    let directory = Directory::new();
+    let journaled = format!("echo undo > j; {overwrite}; rm j");
+    directory.explore("kill", &journaled, 0, &["old-or-new:journal"]);
+    directory.explore("kill", &format!(": > j; {overwrite}; rm j"), 1, &["f has a mix of its"]);
+    directory.explore("kill", "echo undo > j; echo new > f; rm j", 1, &["f is empty"]);
+}
+
+#[test]
+fn a_mix_is_excused_only_as_the_undisturbed_run_has_synced_it() {
+    let directory = Directory::new();
+    let staged = "(echo new one; sync f; echo new two) 1<> f";
+    directory.explore("kill", staged, 0, &["old-or-new:synced-state"]);
+    let cut = "(printf new; echo ' one'; sync f; echo new two) 1<> f";
+    directory.write("f", "old uno\nold two\n");
+    directory.explore("kill", cut, 1, &["f has a mix of its"]);
+    directory.explore("kill", ": > f; sync f; echo new > f", 1, &["f is empty"]);
+}
+
+#[test]
+fn data_may_be_gone_only_if_a_second_run_makes_the_result() {
+    let directory = Directory::new();
+    directory.explore("kill", "rm -f f; cat g g > f.new", 0, &["moved-data:made-again"]);
+    let replace = |missing: &str| {
+        format!("[ -e f ] || {missing}; sed s/old/new/ f > t && mv f f.old && mv t f")
+    };
+    directory.explore("kill", &replace("mv f.old f"), 0, &["moved-data:made-again"]);
+    directory.explore("kill", &replace(": > f"), 1, &["f is missing, and f.old has its old"]);
+}
+
+#[test]
+fn a_stale_file_is_excused_only_if_its_removal_helps() {
+    let directory = Directory::new();
+    let locked = |work: &str| format!("mkdir lock && {work} && rmdir lock");
+    directory.explore("kill", &locked("echo new > h"), 0, &["second-run:stale-file"]);
+    let careless = locked("([ -e h ] || echo new > h)");
+    directory.explore("kill", &careless, 1, &["running it again succeeds, but h is empty"]);
+}
+
+#[test]
+fn a_command_need_not_pass_twice_but_its_data_is_still_checked() {
+    let directory = Directory::new();
+    directory.explore("kill", "mkdir d && cp f d", 0, &["second-run:not-repeatable"]);
+    directory.explore("kill", "mkdir d && echo new > f", 1, &["f is empty"]);
+}
+
+#[test]
+fn caches_are_not_compared() {
+    let directory = Directory::new();
+    directory.write("cache/f", "old\n");
+    directory.explore("kill", "echo new > cache/f", 1, &["cache/f is empty"]);
+    directory.write("cache/CACHEDIR.TAG", "Signature: 8a477f597d28d172789f06886806bc55\n");
+    directory.explore("kill", "echo new > cache/f", 0, &["none fails"]);
+}
+
+#[test]
+fn a_check_replaces_the_rules() {
+    let directory = Directory::new();
+    let line = |check: &str| format!("explore --check '{check}' -- sh -c 'echo new > f'");
+    directory.expect(&line("test -e f"), 0, &["none fails"]);
+    let sentence = "sh is killed after it truncates f: the check fails with `error: no text`";
+    directory.expect(&line("grep -q . f || ! echo error: no text"), 1, &[sentence]);
+    directory.expect(&line("false"), 4, &["the check ends with exit code 1, without any fault"]);
+
+    let durable = "--check '[ $STARLING_SUCCEEDED = 0 ] || grep -q new f'";
+    let line = |end: &str| format!("explore {durable} -- sh -c 'echo new > t && sync t && {end}'");
+    directory.expect(&line("mv t f"), 1, &["a power loss takes all unsynced changes right after"]);
+    directory.expect(&line("mv t f && sync ."), 0, &["none fails"]);
+}
+
+#[test]
+fn the_printed_line_repeats_a_failure_on_the_real_kernel() {
+    if STRACE.is_missing() {
+        return;
+    }
+    for (faults, script, look, expected) in [
+        ("kill", "echo a > g.1; echo b > g.1; echo new > f", "wc -c < f", "0"),
+        ("error", "echo new > f; true", "wc -c < f", "0"),
+        ("kill", "exec sed -i.old s/old/new/ f", "echo f*", "f.old"),
+        ("kill", "echo new > \"$(pwd)/f\"", "wc -c < f", "0"),
+    ] {
+        let directory = Directory::new();
+        let text = directory.explore(faults, script, 1, &[]);
+        let line = labelled(&text, "real:");
+        assert!(line.contains("strace -f") && line.contains("-e inject="), "{line}");
+        let (_, output) = directory.shell(&format!("{line}; echo; {look}"));
+        assert_eq!(output.lines().last(), Some(expected), "{line}:\n{output}");
+    }
+}
+
+#[test]
+fn threads_make_the_printed_line_uncertain() {
+    if SYSTEM_PYTHON.is_missing() {
+        return;
+    }
+    let directory = Directory::new();
+    let save = "def save(): open('f', 'w').write('new')\n";
+    directory.write("alone.py", &format!("{save}save()"));
+    let threaded = format!("import threading\n{save}threading.Thread(target=save).start()");
+    directory.write("threaded.py", &threaded);
+    let line = |name: &str| format!("explore --faults kill -- python3 -S {name}.py");
+    directory.expect(&line("threaded"), 1, &["this is uncertain: the program has threads"]);
+    assert!(!directory.expect(&line("alone"), 1, &["real: "]).contains("uncertain"));
+}
+
+#[test]
+fn a_failure_has_the_usual_commands_and_files() {
+    let directory = Directory::new();
+    let flags = "--failures ~/plans --json ~/out.json --junit ~/out.xml --summary ~/out.md";
+    let sentence = "sh is killed after it truncates f: f is empty";
+    let text = directory.expect(&format!("explore {flags} -- sh -c 'echo new > f'"), 1, &[]);
+    let home = directory.0.path().join("home");
+    let read = |name: &str| fs::read_to_string(home.join(name)).unwrap();
+    let json: serde_json::Value = serde_json::from_str(&read("out.json")).unwrap();
+    assert_eq!(json["classes"]["kill"]["failed"], 1, "{json}");
+    assert!(read("out.xml").contains("f is empty") && read("out.md").contains(sentence));
+
+    let again = labelled(&text, "again:");
+    let (code, replayed) = directory.shell(again);
+    assert!(code == Some(1) && replayed.contains(sentence), "{replayed}");
+    let plan = again.rsplit(' ').next().unwrap();
+    directory.expect(&format!("report {plan}"), 1, &[sentence, ".html"]);
+    let bundled = directory.expect(&format!("bundle {plan}"), 0, &[]);
+    let bundle = labelled(&bundled, "again").rsplit(' ').next().unwrap();
+    directory.write("f", "");
+    let (code, replayed) = directory.shell(&format!("cd; \"$PROGRAM\" replay {bundle}"));
+    assert!(code == Some(1) && replayed.contains(sentence), "{replayed}");
+}
+
+#[test]
+fn the_printed_file_means_the_same() {
+    let directory = Directory::new();
+    directory.write("a\x1b[1m $b {{c}}", "old\n");
+    let line = r#"-e TEXT='$new' -- sh -c 'echo "$TEXT" > "$1"' - $'a\e[1m $b {{c}}'"#;
+    let sentence = "truncates a $b {{c}}: a $b {{c}} is empty";
+    let short = directory.expect(&format!("explore {line}"), 1, &[sentence, "of its 5 new bytes"]);
+    assert!(!short.contains('\x1b'), "{short}");
+    let file = directory.expect(&format!("explore --print-file {line}"), 0, &["task: true"]);
+    directory.write("starling.yml", &file);
+    let long = directory.expect("explore --failures ~/plans", 1, &[sentence]);
+    assert_eq!(short.lines().last(), long.lines().last());
+    assert!(!directory.expect("doctor", 0, &[" explore\n"]).contains("note "));
+}
+
+#[test]
+fn a_large_directory_is_refused_and_files_chooses_a_part() {
+    let directory = Directory::new();
+    fs::create_dir(directory.path("data")).unwrap();
+    fs::File::create(directory.path("data/large")).unwrap().set_len(129 << 20).unwrap();
+    directory.expect("explore -- true", 64, &["too large to copy", "as in data", "--files PATH"]);
+    directory.expect("explore --files f -- sh -c 'cat g > f'", 1, &["f is empty"]);
+    let parts = ["Read-only file system", "It can change only what --files names"];
+    directory.expect("explore --files f -- sh -c 'cat f > g'", 4, &parts);
+}
+
+#[test]
+fn a_command_that_cannot_be_tested_is_no_pass() {
+    let directory = Directory::new();
+    directory.expect("explore -- no-such-program", 64, &["no-such-program"]);
+    directory.expect("explore -- cat h", 4, &["cat ends with exit code 1, without any fault"]);
+    directory.expect("explore -- sleep 100", 4, &["takes more than its `timeout` of 60s"]);
+    directory.expect("explore -- cat f", 4, &["has no step"]);
+    directory.expect("explore --check ' ' -- rm f", 64, &["the check is empty"]);
+    directory.expect("explore --files .. -- rm f", 64, &[".. is outside of"]);
+    directory.write("starling.yml", "services: { a: { command: rm f, task: true, replicas: 2 } }");
+    directory.expect("explore", 64, &["a `task` cannot have `replicas`"]);
+}
