@@ -36,6 +36,10 @@ impl Wanted<'_> {
         let tried = self.warm.choices.iter().map(|one| (identity(&one.step), &one.label));
         let tried = BTreeSet::from_iter(tried);
         let (warm_calls, first_calls) = (calls(self.warm), calls(first));
+        // The warm-up makes durable what a start has left unsynced. Its loss does the most harm at
+        // the end, when the most depends on it.
+        let losses = first.choices.iter().filter(|choice| loses_data(choice, first));
+        let last_losses = BTreeMap::from_iter(losses.map(|one| (one.step.machine, one.place)));
         let (mut places, mut choices) = (Vec::new(), Vec::new());
         for choice in &first.choices {
             // Such as the `COMMIT` of a migration.
@@ -45,7 +49,9 @@ impl Wanted<'_> {
             let is_new = follows_new
                 || !tried.contains(&(own, &choice.label))
                 || first_calls.get(&own) > warm_calls.get(&own);
-            let is_wanted = is_new || self.has_no_new_data && loses_data(choice, first);
+            let is_last = last_losses.get(&choice.step.machine) == Some(&choice.place);
+            let is_wanted =
+                is_new || (self.has_no_new_data || is_last) && loses_data(choice, first);
             let is_tried = match first.steps[choice.place].is_in_start {
                 true => self.nodes.iter().any(|node| choice.step.machine == (*node).into()),
                 false => is_wanted && self.allows(&choice.step),

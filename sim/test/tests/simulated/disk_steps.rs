@@ -185,3 +185,50 @@ faults: [crash, power_loss, '${MORE:-first_start}']"#,
     let parts = ["first_start: box dies after it syncs /data/t", " 0 left out"];
     project.expect("'MAKE={ echo 7 > t; sync t; mv t id; }' explore -v", 0, &parts);
 }
+
+#[test]
+fn the_warm_up_does_not_hide_what_a_start_leaves_unsynced() {
+    if starling_tests::needs::SYSTEM_PYTHON.is_missing() {
+        return;
+    }
+    let project = Project::new(
+        r#"
+services:
+  db: { command: /usr/bin/python3 db.py, environment: [SYNC], ready: 80 }
+workload:
+  model: counter
+  protocol: http
+  target: db:80
+  requests: { read: GET /, add: "POST /{{amount}}" }
+faults: [power_loss, first_start]
+disk: xfs"#,
+    );
+    // With the scratch file, each step has unsynced changes after the warm-up too.
+    project.write(
+        "db.py",
+        r#"
+import http.server, os
+os.chdir("/data")
+log = open("log", "a+")
+if not os.path.getsize("log"):
+    with open("id", "w") as file:
+        print(7, file=file, flush=True)
+        os.environ.get("SYNC") and os.fsync(file)
+assert open("id").read(), "a log without an id"
+scratch = open("scratch", "w")
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        print("busy", file=scratch, flush=True)
+        if self.command == "POST":
+            print(self.path[1:], file=log, flush=True)
+            os.fsync(log)
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(b"%d" % sum(map(int, open("log"))))
+    do_POST = do_GET
+http.server.HTTPServer(("", 80), Handler).serve_forever()
+"#,
+    );
+    project.expect("explore", 3, &["first_start: db loses its power", "a log without an id"]);
+    project.expect("SYNC=1 explore", 0, &["none fails"]);
+}

@@ -36,7 +36,7 @@ fn read(project: &Project, name: &str) -> String {
 #[test]
 fn a_correct_app_passes_although_its_test_fails_under_faults() {
     let Some(project) = bank() else { return };
-    let parts = ["9 steps, ", " 0 left out", "only `sweep` has: partition", " test:disturbed"];
+    let parts = ["10 steps, ", " 0 left out", "only `sweep` has: partition", " test:disturbed"];
     assert!(!project.expect("explore", 0, &parts).contains("all tried"));
     assert!(read(&project, "target/sim-failures/explore.html").contains("renames /data/"));
 }
