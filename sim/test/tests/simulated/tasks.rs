@@ -228,7 +228,7 @@ fn the_printed_line_repeats_a_failure_on_the_real_kernel() {
     }
     for (faults, script, look, expected) in [
         ("kill", "echo a > g.1; echo b > g.1; echo new > f", "wc -c < f", "0"),
-        ("error", "echo new > f; true", "wc -c < f", "0"),
+        ("error", "echo new > f", "wc -c < f", "0"),
         ("kill", "exec sed -i.old s/old/new/ f", "echo f*", "f.old"),
         ("kill", "echo new > \"$(pwd)/f\"", "wc -c < f", "0"),
     ] {

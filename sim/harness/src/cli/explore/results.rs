@@ -308,7 +308,10 @@ impl<'a, S: Subject> Results<'a, S> {
         let mut all = Vec::from_iter(of(None).map(|group| self.paragraph(group)));
         for (class, count) in self.classes(coverage) {
             all.push(classes::heading(class, count));
-            all.extend(of(Some(class)).map(|group| self.paragraph(group)));
+            // Jobs find them in any order.
+            let mut groups = Vec::from_iter(of(Some(class)));
+            groups.sort_by_key(|group| &group.symptom);
+            all.extend(groups.into_iter().map(|group| self.paragraph(group)));
         }
         all
     }
