@@ -160,6 +160,24 @@ fn only_another_new_file_can_be_a_journal_and_it_excuses_no_lost_bytes() {
 }
 
 #[test]
+fn a_second_run_must_repair_what_a_journal_has_excused() {
+    let lazy = "grep -q new f || { echo undo > j; (echo new one; echo new two) 1<> f; rm j; }";
+    let sentence = "running it again succeeds, but f has a mix of its";
+    Directory::new().explore("kill", lazy, 1, &[sentence]);
+}
+
+#[test]
+fn after_a_success_only_a_leftover_can_be_a_journal() {
+    let directory = Directory::new();
+    let script = |end: &str| format!("date +%s > j || exit 1; : > h || exit 1; {end}");
+    let text =
+        directory.explore("error", &script("echo new result >> h; true"), 1, &["h has only"]);
+    assert!(!text.contains("whole-result:journal"), "{text}");
+    let pending = script("echo new result >> h && rm j; test -s h");
+    directory.explore("error", &pending, 0, &["whole-result:journal"]);
+}
+
+#[test]
 fn a_mix_is_excused_only_as_the_undisturbed_run_has_synced_it() {
     let directory = Directory::new();
     let staged = "(echo new one; sync f; echo new two) 1<> f";

@@ -5,7 +5,8 @@
 //! and a script takes several steps. So a file that merely differs is no finding, unless the
 //! command has reported success. It must be gone, or show that its writing has stopped halfway.
 //!
-//! Two exemptions cover a file that may be unfinished. The second run then checks the recovery.
+//! Two exemptions cover a file that may be unfinished. The second run then checks the recovery,
+//! if the command can run twice.
 //!
 //! - `journal`: this fault has left another file that may be one. The rules cannot read a journal,
 //!   so they cannot tell whether it repairs the file.
@@ -104,7 +105,7 @@ impl Reference {
                 (Some(own), None) if own.is_mix_of(old, new) => (Harm::Mixed, false),
                 (_, None) => continue,
             };
-            ruling = if !is_evident && self.has_journal(now, path) {
+            ruling = if !is_evident && !self.journals(now, path).is_empty() {
                 Ruling::Exempt(JOURNAL)
             } else if !is_evident && own.is_some_and(|own| own.is_among(&self.synced)) {
                 Ruling::Exempt(SYNCED_STATE)
@@ -166,7 +167,10 @@ impl Reference {
             else {
                 continue;
             };
-            if [Harm::Gone, Harm::Empty].contains(&harm) || !self.has_journal(now, path) {
+            // After a success, a file that each run leaves is no sign of unfinished work.
+            let journals = self.journals(now, path);
+            let has_journal = journals.iter().any(|journal| self.new.get(journal).is_none());
+            if [Harm::Gone, Harm::Empty].contains(&harm) || !has_journal {
                 return Ruling::Broken(format!("it exits with 0, but {} {harm}", name(path)));
             }
             ruling = Ruling::Exempt(JOURNAL);
@@ -181,7 +185,11 @@ impl Reference {
             |again: &&Files| again.all.keys().all(|path| self.new.get(path).is_some());
         let Some(again) = self.again.as_ref().filter(is_same_job) else { return Ruling::Holds };
         for (path, new) in self.results() {
-            if let Some(harm) = self.unfinished(now, path).filter(|_| again.has(path, new)) {
+            let both = now.get(path).zip(self.old.get(path));
+            let is_mixed =
+                !now.has(path, new) && both.is_some_and(|(own, old)| own.is_mix_of(old, new));
+            let harm = self.unfinished(now, path).or(is_mixed.then_some(Harm::Mixed));
+            if let Some(harm) = harm.filter(|_| again.has(path, new)) {
                 let what = format!("{} {harm}", name(path));
                 return Ruling::Broken(format!("running it again succeeds, but {what}"));
             }
@@ -257,18 +265,23 @@ impl Reference {
         if is_old { Some(Harm::Old) } else { shortfall(own, new) }
     }
 
-    /// True if a file other than `path` has contents that no undisturbed run leaves, and is no
+    /// The files other than `path` with contents that no undisturbed run leaves, and that are no
     /// copy of a result or of its start.
-    fn has_journal(&self, now: &Files, path: &Path) -> bool {
-        now.all.iter().any(|(other, own)| {
+    fn journals<'a>(&self, now: &'a Files, path: &Path) -> Vec<&'a Path> {
+        let mut all = Vec::new();
+        for (other, own) in &now.all {
             let is_copy =
                 |(_, new): (&Path, &Version)| own.digest == new.digest || own.is_start_of(new);
-            other != path
+            if other != path
                 && own.bytes() > 0
                 && !self.old.has(other, own)
                 && !self.old.has(path, own)
                 && !self.results().any(is_copy)
-        })
+            {
+                all.push(other.as_path());
+            }
+        }
+        all
     }
 }
 
