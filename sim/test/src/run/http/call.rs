@@ -117,7 +117,7 @@ impl Call<'_> {
     /// Sends `outgoing` with the client's cookies, and keeps those of the response.
     async fn exchange(&mut self, outgoing: &Outgoing) -> Result<Response, Miss> {
         let (site, mut outgoing) = (self.site(&outgoing.address), outgoing.clone());
-        self.session.jar.add_to(&mut outgoing, site, time::wall_clock_ms());
+        self.session.jar.add_to(&mut outgoing, site);
         let left = self.deadline.since(time::now());
         let stream = wire::connect(&outgoing.address, left).await.map_err(Miss::Unsent)?;
         let late = |_| Miss::Unknown(format!("no response within {:?}", self.workload.timeout));
