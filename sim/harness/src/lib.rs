@@ -109,15 +109,15 @@ pub mod internal {
     pub use crate::cli::record::{Recording, record};
     pub use crate::confinement::{allows as runs_can_read, confine_runs};
     pub use crate::output::plain;
-    pub use crate::page::sequence::Decoded;
     pub use crate::plan::aim::Aim;
     pub use crate::plan::date::Date;
-    pub use crate::plan::step::{Class, Step};
+    pub use crate::plan::step::{Class, Step, grpc_status};
     pub use crate::report::damage::Damage;
+    pub use crate::report::steps::{Effect, Medium};
     #[cfg(madsim)]
-    pub use crate::run::http::decode as decode_http;
+    pub use crate::run::decode::names::{is_tls, name_of, without_query};
     #[cfg(madsim)]
-    pub use crate::run::steps::protocol::{Detector, Protocol};
+    pub use crate::run::decode::{Detector, Frame, FrameKind, Heading, Next, Protocol, frames_of};
     #[cfg(madsim)]
     pub use crate::run::trial::only_fault;
     pub use crate::sim::describe::clients::explain;

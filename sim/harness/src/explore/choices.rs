@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::machine::{Machine, NodeNo};
 use crate::plan::fault::{SIGNALS, signal_name};
 use crate::plan::rows::Fault;
-use crate::plan::step::{Keeps, Step, Surroundings};
+use crate::plan::step::{Keeps, Step, Surroundings, status_name};
 use crate::plan::{self, At, FaultKind, Plan};
 use crate::report::steps::{Call, Medium, Repeat, Taken};
 use crate::subject::Exploring;
@@ -94,7 +94,7 @@ pub(crate) fn of<P: Plan>(subject: &dyn Exploring<P>, plan: &P, steps: &[Taken])
                     chooser.races();
                 }
             }
-            Medium::Http | Medium::Stream => {
+            Medium::Http | Medium::Http2 | Medium::Grpc | Medium::Stream => {
                 chooser.connection();
                 chooser.cuts();
                 chooser.http_errors();
@@ -229,12 +229,13 @@ impl<P: Plan> Chooser<'_, P> {
         let step = &self.taken.step;
         let (server, statuses): (_, &[u32]) =
             if step.response { (Some(step.machine), &[504]) } else { (step.to, &[503, 429]) };
-        if self.taken.medium == Medium::Http
+        if self.taken.medium.is_http()
             && let Some(node) = self.allowed(Fault::HttpError, &[server])
         {
             for status in statuses {
                 let what = FaultKind::HttpError { node, status: *status };
-                self.add(&status.to_string(), what, step.clone(), 1);
+                let label = status_name(*status, self.taken.medium == Medium::Grpc);
+                self.add(&label, what, step.clone(), 1);
             }
         }
     }
@@ -290,6 +291,7 @@ impl<P: Plan> Chooser<'_, P> {
         let around = Surroundings {
             previous: self.taken.previous.as_ref(),
             repeatable: self.taken.repeat.as_ref().map(|repeat| repeat.name.as_str()),
+            is_grpc: self.taken.medium == Medium::Grpc,
         };
         let others = self.plan.faults().into_iter().chain(self.plan.outages());
         let id = others.map(|fault| fault.id + 1).max().unwrap_or(0);

@@ -1,18 +1,9 @@
 //! A sequence diagram: what the machines have sent each other around a failure.
 
-use std::ops::Range;
-
 use serde::{Deserialize, Serialize};
 
 use super::{Tone, seconds};
 use crate::text::shorten;
-
-/// The messages that a decoder knows in one direction of a connection, in their order: their bytes
-/// and their words. One without words is not shown.
-pub type Decoded = Vec<(Range<usize>, String)>;
-
-/// Gets what the client and the server of a connection have sent.
-pub(crate) type Decoder = fn([&[u8]; 2]) -> [Decoded; 2];
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Sequence {

@@ -28,6 +28,9 @@ pub use fault::{At, Cause, Fault, FaultKind, Trigger};
 /// The version of the format. Files of another version are refused.
 pub const VERSION: u32 = 1;
 
+/// The latest edition of the decoders that name the steps of a plan.
+pub(crate) const DECODERS: u8 = 1;
+
 /// The plans of one system.
 pub trait Plan: Clone + PartialEq {
     /// The fields that every plan file begins with.

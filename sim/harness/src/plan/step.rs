@@ -104,6 +104,8 @@ pub(crate) struct Surroundings<'a> {
     pub(crate) previous: Option<&'a Step>,
     /// The name of the repeatable request under way.
     pub(crate) repeatable: Option<&'a str>,
+    /// The step is a call of gRPC, or its response.
+    pub(crate) is_grpc: bool,
 }
 
 impl Step {
@@ -198,6 +200,7 @@ impl Step {
             FaultKind::StalledConnection { .. } => format!("{message} comes late"),
             FaultKind::HttpError { status, .. } => {
                 let effect = if self.response { "after its effect" } else { "without effect" };
+                let status = status_name(*status, around.is_grpc);
                 format!("{client} gets {status} from {server} for {name}, {effect}")
             }
             FaultKind::DuplicateRequest { at_once: false, .. } => format!("{name} is sent twice"),
@@ -290,6 +293,21 @@ impl Step {
         let name = plain(self.name.as_bytes());
         format!("`{}`", crate::text::shorten(&name, CHARS_MAX))
     }
+}
+
+/// The code and the name of the status of gRPC that stands for an HTTP error.
+pub const fn grpc_status(http_status: u32) -> (u8, &'static str) {
+    match http_status {
+        429 => (8, "RESOURCE_EXHAUSTED"),
+        504 => (4, "DEADLINE_EXCEEDED"),
+        500 => (13, "INTERNAL"),
+        _ => (14, "UNAVAILABLE"),
+    }
+}
+
+/// What a client calls an HTTP error.
+pub(crate) fn status_name(status: u32, is_grpc: bool) -> String {
+    if is_grpc { grpc_status(status).1.to_owned() } else { status.to_string() }
 }
 
 /// The name of a machine. The only one of its role has the name of the role.

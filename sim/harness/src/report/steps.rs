@@ -41,14 +41,43 @@ pub(crate) struct Taken {
     pub(crate) times: u64,
 }
 
+/// What carries a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Medium {
+#[non_exhaustive]
+pub enum Medium {
+    /// HTTP/1.
     Http,
+    /// HTTP/2, except for gRPC.
+    Http2,
+    /// The beginning of a call of gRPC, or of its response.
+    Grpc,
     /// Any other protocol over TCP.
     Stream,
+    /// UDP.
     Datagram,
     /// A call on a disk, or a result of a command that has used one.
     Disk,
+}
+
+impl Medium {
+    /// True if a proxy can fail its requests with a status.
+    pub(crate) const fn is_http(self) -> bool {
+        matches!(self, Self::Http | Self::Http2 | Self::Grpc)
+    }
+}
+
+/// What a step can change. The later ones can change more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Effect {
+    /// Nothing that outlasts its connection.
+    Read,
+    /// It is within a transaction, which is rolled back if the connection breaks.
+    Uncommitted,
+    /// An entry that expires, as those of a cache do.
+    Expiring,
+    /// Anything. That is also the effect of a step whose meaning is unknown.
+    Lasting,
 }
 
 /// A step that is no message.

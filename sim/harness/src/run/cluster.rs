@@ -11,9 +11,9 @@ use starling_world::time::Instant;
 use starling_world::{clock, machine, task, time, trace};
 use tokio::sync::{mpsc, oneshot};
 
+use super::decode::names::without_query;
 use super::faults::Overtaking;
 use super::steps::Steps;
-use super::steps::protocol::{Detector, without_query};
 use super::{BoxFuture, Faults, Overseer, lock};
 use crate::effect::{Disturbance, Effect};
 use crate::machine::{ClientNo, Machine, NodeNo};
@@ -48,12 +48,6 @@ pub trait Servers: Send + Sync + 'static {
     /// The time in which all nodes must be ready.
     fn ready_within(&self) -> Duration {
         Duration::from_millis(READY_MS)
-    }
-
-    /// What decodes the protocols of the nodes, for the names of their steps.
-    #[doc(hidden)]
-    fn detector(&self) -> Option<Detector> {
-        None
     }
 
     /// True if `node` may get an HTTP request twice. `request` is its method and its path.

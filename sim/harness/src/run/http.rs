@@ -1,11 +1,6 @@
 //! Splits one direction of an HTTP/1 connection into heads and pieces of bodies.
 
-use std::collections::VecDeque;
-
 use httparse::{EMPTY_HEADER, Header, Status};
-
-use crate::page::sequence::Decoded;
-use crate::text::as_text;
 
 const HEADERS_MAX: usize = 128;
 
@@ -14,9 +9,12 @@ const HEADERS_MAX: usize = 128;
 pub(crate) enum Framing {
     #[default]
     Head,
-    /// A body of this length.
+    /// So many more bytes of a body.
     Sized(usize),
+    /// The line with the size of a chunk.
     Chunk,
+    /// So many more bytes of a chunk, and then its line break.
+    InChunk(usize),
     /// A body that only the end of the connection ends.
     Rest,
 }
@@ -65,20 +63,28 @@ impl Framing {
                 *self = head.framing(expected)?;
                 Ok((Piece::Head(head), len))
             }
-            Self::Sized(len) => {
-                let body = bytes.get(..len).ok_or(Unframed::Partial)?;
-                *self = Self::Head;
-                Ok((Piece::Body(body), len))
+            Self::Sized(left) => {
+                let len = left.min(bytes.len());
+                *self = if len == left { Self::Head } else { Self::Sized(left - len) };
+                Ok((Piece::Body(&bytes[..len]), len))
             }
             Self::Chunk => {
                 let (start, len) = complete(httparse::parse_chunk_size(bytes))?;
-                let data = bytes[start..].get(..len as usize).ok_or(Unframed::Partial)?;
+                let len = usize::try_from(len).map_err(|_| Unframed::Malformed)?;
                 // Only the last chunk can have trailers before its empty line.
-                let mut trailers = [EMPTY_HEADER; HEADERS_MAX];
-                let rest = &bytes[start + data.len()..];
-                let (end, _) = complete(httparse::parse_headers(rest, &mut trailers))?;
-                *self = if len == 0 { Self::Head } else { Self::Chunk };
-                Ok((Piece::Body(data), start + data.len() + end))
+                let end = if len == 0 { up_to_empty_line(&bytes[start..])? } else { 0 };
+                *self = if len == 0 { Self::Head } else { Self::InChunk(len) };
+                Ok((Piece::Body(&[]), start + end))
+            }
+            Self::InChunk(0) => {
+                let len = up_to_empty_line(bytes)?;
+                *self = Self::Chunk;
+                Ok((Piece::Body(&[]), len))
+            }
+            Self::InChunk(left) => {
+                let len = left.min(bytes.len());
+                *self = Self::InChunk(left - len);
+                Ok((Piece::Body(&bytes[..len]), len))
             }
             Self::Rest => Ok((Piece::Body(bytes), bytes.len())),
         }
@@ -96,7 +102,7 @@ impl Head {
         if self.line.starts_with("HEAD ") { Expected::ResponseToHead } else { Expected::Response }
     }
 
-    pub(crate) fn parse(bytes: &[u8], expected: Expected) -> Result<(Self, usize), Unframed> {
+    fn parse(bytes: &[u8], expected: Expected) -> Result<(Self, usize), Unframed> {
         let mut room = [EMPTY_HEADER; HEADERS_MAX];
         if expected == Expected::Request {
             let mut request = httparse::Request::new(&mut room);
@@ -135,44 +141,9 @@ impl Head {
     }
 }
 
-/// The first line and the body of each message of a client, and of its server.
-pub fn decode([requests, responses]: [&[u8]; 2]) -> [Decoded; 2] {
-    let mut awaited = VecDeque::new();
-    [in_words(requests, false, &mut awaited), in_words(responses, true, &mut awaited)]
-}
-
-/// Each request adds the kind of its response to `awaited`, and each response takes one.
-fn in_words(bytes: &[u8], is_reply: bool, awaited: &mut VecDeque<Expected>) -> Decoded {
-    let (mut all, mut framing, mut start) = (Vec::new(), Framing::Head, 0);
-    while framing != Framing::Rest {
-        let response = awaited.front().copied().unwrap_or(Expected::Response);
-        let expected = if is_reply { response } else { Expected::Request };
-        let Ok((piece, len)) = framing.next(&bytes[start..], expected) else { break };
-        let mut end = start + len;
-        let text = match piece {
-            Piece::Body(data) => as_text(data),
-            Piece::Head(head) => {
-                match head.status {
-                    None => awaited.push_back(head.response()),
-                    Some(..200) => {}
-                    Some(_) => drop(awaited.pop_front()),
-                }
-                if let Framing::Sized(len) = framing {
-                    let Some(body) = bytes[end..].get(..len) else { break };
-                    (framing, end) = (Framing::Head, end + len);
-                    match head.header("content-encoding") {
-                        Some(how) => format!("{}: ({len} bytes of {how})", head.line),
-                        None => format!("{}: {}", head.line, as_text(body)),
-                    }
-                } else {
-                    head.line
-                }
-            }
-        };
-        all.push((start..end, text));
-        start = end;
-    }
-    all
+/// The length of the header lines with which `bytes` begin, and of the empty line behind them.
+fn up_to_empty_line(bytes: &[u8]) -> Result<usize, Unframed> {
+    Ok(complete(httparse::parse_headers(bytes, &mut [EMPTY_HEADER; HEADERS_MAX]))?.0)
 }
 
 fn complete<T, E>(parsed: Result<Status<T>, E>) -> Result<T, Unframed> {

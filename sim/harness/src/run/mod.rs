@@ -14,6 +14,7 @@
 //! are here because futures must be `Send`. None is held across an await.
 
 mod cluster;
+pub(crate) mod decode;
 mod faults;
 pub(crate) mod http;
 mod logs;

@@ -73,7 +73,6 @@ fn simulation(file: &'static File) -> Sim {
         {
             sim.start_once();
         }
-        sim.decoder(decode::decode);
         sim.detector(decode::detect);
         file.failing_max.inspect(|most| sim.max_failing((*most).into()));
         file.checked_percent_min.inspect(|percent| sim.min_checked(*percent));

@@ -81,7 +81,7 @@ impl Faults {
         let is_unused = || !lock(&self.state).hit_steps.contains_key(&place);
         match self.common(place).filter(|_| step.after_writes == 0) {
             Some(&FaultKind::HttpError { node, status }) => {
-                seen.medium == Medium::Http
+                seen.medium.is_http()
                     && server == Some(node.into())
                     && step.response == (status == 504)
             }
@@ -119,7 +119,8 @@ impl Faults {
             (FaultKind::ConnectionReset { .. }, Some(direction)) => direction.reset(),
             (FaultKind::IdleDrop { .. }, Some(direction)) => direction.drop_in_silence(),
             (FaultKind::HttpError { status, .. }, Some(direction)) => {
-                direction.respond(http_response(*status).as_bytes());
+                let response = lock(&self.cluster.steps).error_response(seen, *status);
+                direction.respond(&response);
             }
             (FaultKind::LossyDatagrams { .. }, _) => fate.is_lost = seen.medium == Medium::Datagram,
             (FaultKind::FailingWrites { .. }, _) => fate.fails = true,
@@ -222,14 +223,4 @@ async fn exchange(stream: &mut TcpStream, request: Arc<Repeatable>) -> io::Resul
             return Ok(());
         }
     }
-}
-
-fn http_response(status: u32) -> String {
-    let head = match status {
-        429 => "Too Many Requests\r\nRetry-After: 1",
-        503 => "Service Unavailable",
-        504 => "Gateway Timeout",
-        _ => "Error",
-    };
-    format!("HTTP/1.1 {status} {head}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
 }

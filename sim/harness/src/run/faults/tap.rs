@@ -98,13 +98,17 @@ impl<F: Fn(usize)> Watcher<F> {
 impl<F: Fn(usize) + Send + Sync> Tap for Watcher<F> {
     fn write(&self, write: &Write<'_>, send: &dyn Fn()) {
         let cluster = &self.faults.cluster;
-        let seen = lock(&cluster.steps).write(cluster, write);
-        let Some(mut seen) = seen else { return send() };
-        if seen.step.after_writes > 0 || !self.reach(&seen).is_lost {
+        let (steps, mut is_lost) = (lock(&cluster.steps).write(cluster, write), false);
+        for seen in steps.iter().filter(|seen| seen.step.after_writes == 0) {
+            is_lost |= self.reach(seen).is_lost;
+        }
+        if !is_lost {
             send();
         }
-        seen.step.after_writes += 1;
-        self.reach(&seen);
+        for mut seen in steps {
+            seen.step.after_writes += 1;
+            self.reach(&seen);
+        }
     }
 
     fn call(&self, call: &tap::Call) -> tap::Fate {

@@ -20,11 +20,12 @@ use std::hash::{DefaultHasher, Hash, Hasher as _};
 use starling_world::tap::Unsynced;
 
 use super::Seen;
-use super::protocol::{self, Label, masked};
+use super::parts::Label;
 use crate::machine::Machine;
 use crate::plan::Stage;
 use crate::plan::step::Step;
-use crate::report::steps::{Medium, Repeat, Taken, Undecoded};
+use crate::report::steps::{Medium, Repeat, Taken};
+use crate::run::decode::names::masked;
 use crate::text::shorten;
 
 const STEPS_MAX: usize = 100_000;
@@ -62,7 +63,8 @@ pub(super) struct Entry {
     label: Label,
     pub(super) connection: usize,
     pub(super) is_in_start: bool,
-    pub(super) undecoded: Option<Undecoded>,
+    /// It comes from the end that has accepted its connection.
+    pub(super) is_reply: bool,
     pub(super) last_exchange: String,
     /// The name of the request that its machine is handling.
     pub(super) handler: Option<String>,
@@ -99,7 +101,7 @@ impl Entry {
             label,
             connection: 0,
             is_in_start: false,
-            undecoded: None,
+            is_reply: false,
             last_exchange: String::new(),
             handler: None,
             request: None,
@@ -148,7 +150,7 @@ impl Log {
             Medium::Stream if entry.label.opaque_len.is_some() || !step.name.contains(' ') => {
                 Some(&entry.last_exchange)
             }
-            Medium::Stream | Medium::Http | Medium::Datagram => None,
+            Medium::Stream | Medium::Http | Medium::Http2 | Medium::Grpc | Medium::Datagram => None,
         };
         let mut outline = hash((name, &entry.handler, before));
         if let Some(request) = entry.request.map(|at| &mut self.rows[at]) {
@@ -161,7 +163,7 @@ impl Log {
             request: request.request.clone(),
             is_own: seen.is_repeatable(),
         });
-        let status = (seen.medium == Medium::Http).then_some(&entry.label.name);
+        let status = seen.medium.is_http().then_some(&entry.label.name);
         let mark = hash((entry.label.opaque_len, status));
         let taken = Taken {
             step: step.clone(),
@@ -169,7 +171,7 @@ impl Log {
             medium: seen.medium,
             call: seen.call,
             is_in_start: entry.is_in_start,
-            undecoded: entry.undecoded,
+            undecoded: entry.label.undecoded.filter(|_| !entry.is_reply),
             text: entry.label.text,
             connection: entry.connection,
             at_ns: now_ns,
@@ -189,16 +191,16 @@ impl Log {
     }
 
     /// Adds a write to the message at `place`.
-    pub(super) fn extend(&mut self, place: usize, text: &str) {
-        let taken = &mut self.rows[place].taken;
+    pub(super) fn extend(&mut self, place: usize, more: &Label) {
+        let (taken, text) = (&mut self.rows[place].taken, &more.text);
         taken.writes += 1;
         taken.text = shorten(&format!("{} {text}", taken.text.trim_end()), TEXT_CHARS_MAX);
     }
 
     /// Adds a write to the operation of the HTTP request at `place`.
-    pub(super) fn extend_operation(&mut self, place: usize, bytes: &[u8]) {
+    pub(super) fn extend_operation(&mut self, place: usize, words: &str) {
         let row = &mut self.rows[place];
-        row.operation = hash((row.operation, hash_words(&protocol::operation(bytes))));
+        row.operation = hash((row.operation, hash_words(words)));
     }
 
     /// The steps that are picked, since the last fault began.

@@ -3,7 +3,7 @@
 //! This only looks. So a run is the same up to its first fault, whichever step that waits for.
 
 mod log;
-pub(crate) mod protocol;
+mod parts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -13,7 +13,9 @@ use starling_world::process::MachineId;
 use starling_world::tap::{self, Action, ConnectionId, Direction, Tap, Write};
 
 use self::log::{Entry, Log};
-use self::protocol::{Label, Part, Reader};
+use self::parts::{Label, Part};
+use super::decode::reader::{self, Reader};
+use super::decode::{http_target, names};
 use super::{Cluster, lock};
 use crate::machine::{Machine, NodeNo};
 use crate::plan::step::Step;
@@ -22,6 +24,8 @@ use crate::text::shorten;
 
 /// No more of a request is kept for its copy.
 const REQUEST_BYTES_MAX: usize = 32 << 20;
+/// The most streams of one connection whose last messages are remembered.
+const STREAMS_MAX: usize = 1_024;
 /// The longest text of a call on a disk. It has room for two long paths.
 const CALL_CHARS_MAX: usize = 300;
 
@@ -42,8 +46,7 @@ pub(crate) struct Steps {
     /// With more conversations than this, the closed ones go.
     conversations_max: usize,
     opened: usize,
-    /// Decoding goes on behind a large message. Older plans have other names for those steps.
-    pub(crate) skips_large: bool,
+    pub(crate) decoding: reader::Settings,
     phase: Phase,
     /// When that began, as long as steps count.
     start_ns: Option<u64>,
@@ -62,10 +65,16 @@ pub(crate) struct Steps {
 }
 
 /// What was said on one connection.
-#[derive(Default)]
 struct Conversation {
     number: usize,
     reader: Reader,
+    /// Only a protocol such as HTTP/2 has several.
+    streams: BTreeMap<u32, Dialogue>,
+}
+
+/// The requests of one stream, which come one after the other, and their responses.
+#[derive(Default)]
+struct Dialogue {
     /// The last message of the client, and of the server.
     last: [Option<Seen>; 2],
     /// The request that has no response yet.
@@ -104,6 +113,7 @@ pub(super) struct Seen {
     /// `None`: it is a message.
     pub(super) call: Option<Call>,
     pub(super) direction: Option<Direction>,
+    stream: u32,
     /// The repeatable request that it is, responds to, or falls into.
     pub(super) repeatable: Option<Arc<Repeatable>>,
     /// Its place in the log.
@@ -160,56 +170,68 @@ impl Steps {
         self.log.as_ref().map(|log| (log.distinct(), log.dropped)).unwrap_or_default()
     }
 
-    /// The step that `write` belongs to, if that counts.
-    pub(super) fn write(&mut self, cluster: &Cluster, write: &Write<'_>) -> Option<Seen> {
+    /// The steps that `write` belongs to, as far as they count. They are several if it has messages
+    /// of several streams.
+    pub(super) fn write(&mut self, cluster: &Cluster, write: &Write<'_>) -> Vec<Seen> {
         self.acks += 1;
-        let ends = [cluster.planned(write.from)?, cluster.planned(write.to)?];
+        let Some(ends) = cluster.planned(write.from).zip(cluster.planned(write.to)) else {
+            return Vec::new();
+        };
         let Some(direction) = write.direction else {
             self.with_datagrams.extend([write.from, write.to]);
-            let label = protocol::unknown(write.bytes);
-            let seen = self.seen(ends[0], Some(ends[1]), &label.name, Medium::Datagram);
-            return self.count(cluster, write.from, seen, Entry::new(label));
+            let label = Label::unknown(write.bytes, Medium::Datagram);
+            let seen = self.seen(ends.0, Some(ends.1), &label);
+            return Vec::from_iter(self.count(cluster, write.from, seen, Entry::new(label)));
         };
         let mut conversation = self.take_conversation(direction.connection());
-        let (side, detector) = (usize::from(direction.is_reply), cluster.servers.detector());
-        let part = match self.skips_large && conversation.reader.skips(direction.is_reply) {
-            true => Part::More(String::new()),
-            false => conversation.reader.read(direction.is_reply, write.bytes, detector),
-        };
-        let seen = match part {
-            Part::First(label) => {
-                let mut seen = self.seen(ends[0], Some(ends[1]), &label.name, Medium::Stream);
-                seen.direction = Some(direction);
-                let repeatable = Repeatable::of(cluster, write, &label);
-                let mut entry = conversation.begin_message(&mut seen, label, repeatable);
-                if !direction.is_reply {
-                    entry.undecoded = conversation.reader.undecoded(write.bytes);
-                }
-                conversation.last[side] = self.count(cluster, write.from, seen, entry);
-                conversation.last[side].clone()
+        let (reading, mut all) =
+            (conversation.reader.read(direction.is_reply, write.bytes), Vec::new());
+        for Part { stream, is_first, label, operation } in parts::of(&reading, write.bytes) {
+            if conversation.streams.len() == STREAMS_MAX {
+                conversation.streams.pop_first();
             }
-            Part::More(text) => conversation.last[side].as_mut().map(|seen| {
+            let dialogue = conversation.streams.entry(stream).or_default();
+            let side = usize::from(direction.is_reply);
+            if is_first {
+                let mut seen = self.seen(ends.0, Some(ends.1), &label);
+                (seen.direction, seen.stream) = (Some(direction), stream);
+                let repeatable = Repeatable::of(cluster, write, &label);
+                let mut entry = dialogue.begin_message(&mut seen, label, repeatable);
+                entry.connection = conversation.number;
+                dialogue.last[side] = self.count(cluster, write.from, seen, entry);
+            } else if let Some(seen) = &mut dialogue.last[side] {
                 seen.step.after_writes += 1;
                 if let Some((log, place)) = self.log.as_mut().zip(seen.place) {
-                    log.extend(place, &text);
+                    log.extend(place, &label);
                 }
-                seen.clone()
-            }),
-            Part::Silent => None,
-        };
-        if let Some(Seen { medium: Medium::Http, place: Some(place), .. }) = &seen
-            && let Some(log) = self.log.as_mut().filter(|_| !direction.is_reply)
-        {
-            log.extend_operation(*place, write.bytes);
-        }
-        if let Some(Request { repeatable: Some(request), .. }) = &conversation.open
-            && !direction.is_reply
-            && lock(&request.bytes).len() < REQUEST_BYTES_MAX
-        {
-            lock(&request.bytes).extend_from_slice(write.bytes);
+            }
+            if !direction.is_reply {
+                self.note_request(dialogue, &operation, write.bytes);
+            }
+            all.extend(dialogue.last[side].clone());
         }
         self.conversations.insert(direction.connection(), conversation);
-        seen
+        all
+    }
+
+    /// The bytes with which a proxy fails the request that `seen` is, or responds to.
+    pub(super) fn error_response(&self, seen: &Seen, status: u32) -> Vec<u8> {
+        let conversation = seen.direction.and_then(|own| self.conversations.get(&own.connection()));
+        conversation.map(|own| own.reader.error_response(seen.stream, status)).unwrap_or_default()
+    }
+
+    /// Adds the write `bytes` to what is known of the last request of `dialogue`.
+    fn note_request(&mut self, dialogue: &Dialogue, operation: &str, bytes: &[u8]) {
+        if let Some(Seen { medium: Medium::Http, place: Some(place), .. }) = &dialogue.last[0]
+            && let Some(log) = &mut self.log
+        {
+            log.extend_operation(*place, operation);
+        }
+        if let Some(Request { repeatable: Some(request), .. }) = &dialogue.open
+            && lock(&request.bytes).len() < REQUEST_BYTES_MAX
+        {
+            lock(&request.bytes).extend_from_slice(bytes);
+        }
     }
 
     /// The step of a node's call on its disk, if that counts.
@@ -236,8 +258,8 @@ impl Steps {
             return None;
         }
         let text = shorten(&crate::output::plain(call.text().as_bytes()), CALL_CHARS_MAX);
-        let label = Label { name: protocol::name_of(&call.name()), text, opaque_len: None };
-        let mut seen = self.seen(machine, None, &label.name, Medium::Disk);
+        let label = Label::new(names::name_of(&call.name()), text, Medium::Disk);
+        let mut seen = self.seen(machine, None, &label);
         seen.call = Some(kind);
         if self.log.is_some() && self.start_ns.is_some() && kind != Call::Result {
             seen.step.text = Some(self.numbered(id, &label.text)).filter(|own| *own != label.name);
@@ -275,20 +297,22 @@ impl Steps {
             self.conversations_max = 64 + 2 * self.conversations.len();
         }
         self.opened += 1;
-        Conversation { number: self.opened, ..Conversation::default() }
+        let reader = Reader::new(self.decoding);
+        Conversation { number: self.opened, reader, streams: BTreeMap::new() }
     }
 
     /// The latest of the requests under way that `is_wanted` accepts.
     fn latest_request(&self, is_wanted: impl Fn(&Request) -> bool) -> Option<&Request> {
-        let open = self.conversations.iter().filter_map(|(id, conversation)| {
-            conversation.open.as_ref().filter(|request| is_wanted(request) && id.is_open())
+        let open = self.conversations.iter().flat_map(|(id, conversation)| {
+            let requests = conversation.streams.values().filter_map(|own| own.open.as_ref());
+            requests.filter(|request| is_wanted(request) && id.is_open())
         });
         open.max_by_key(|request| request.at_ns)
     }
 
     /// A step that has no count yet.
-    fn seen(&self, machine: Machine, to: Option<Machine>, name: &str, medium: Medium) -> Seen {
-        let name = name.to_owned();
+    fn seen(&self, machine: Machine, to: Option<Machine>, label: &Label) -> Seen {
+        let (name, medium) = (label.name.clone(), label.medium);
         let step = Step {
             machine,
             to,
@@ -304,7 +328,7 @@ impl Steps {
         };
         let request = self.latest_request(|request| request.repeatable.is_some());
         let repeatable = request.and_then(|request| request.repeatable.clone());
-        Seen { step, medium, call: None, direction: None, repeatable, place: None }
+        Seen { step, medium, call: None, direction: None, stream: 0, repeatable, place: None }
     }
 
     /// Counts and logs a step of the machine `id`, unless no run could fork before it.
@@ -335,7 +359,7 @@ impl Steps {
     }
 }
 
-impl Conversation {
+impl Dialogue {
     /// Pairs the message `seen` with its request, or makes it the open one.
     fn begin_message(
         &mut self,
@@ -345,13 +369,10 @@ impl Conversation {
     ) -> Entry {
         let (name, mut entry) = (label.name.clone(), Entry::new(label));
         let is_reply = seen.direction.is_some_and(|direction| direction.is_reply);
-        (entry.connection, entry.last_exchange) = (self.number, self.last_exchange.clone());
-        if matches!(self.reader, Reader::Http) {
-            seen.medium = Medium::Http;
-        }
+        (entry.is_reply, entry.last_exchange) = (is_reply, self.last_exchange.clone());
         if let Some(to) = seen.step.to.filter(|_| !is_reply) {
             let is_from_client = matches!(seen.step.machine, Machine::Client(_));
-            let has_handler = is_from_client || seen.medium == Medium::Http;
+            let has_handler = is_from_client || seen.medium.is_http();
             seen.repeatable = repeatable.clone().or(seen.repeatable.take());
             self.last_exchange.clone_from(&name);
             let at_ns = starling_world::now();
@@ -371,7 +392,7 @@ impl Repeatable {
     fn of(cluster: &Cluster, write: &Write<'_>, label: &Label) -> Option<Arc<Self>> {
         let direction = write.direction.filter(|direction| !direction.is_reply)?;
         let Machine::Node(node) = cluster.planned(write.to)? else { return None };
-        let request = protocol::without_query(protocol::http_target(write.bytes)?);
+        let request = names::without_query(http_target(write.bytes)?);
         cluster.servers.is_repeatable(node, request).then(|| {
             Arc::new(Self {
                 connection: direction.connection(),

@@ -23,7 +23,6 @@ use serde::de::DeserializeOwned;
 
 use crate::catalog::Mutant;
 use crate::dice::Die;
-use crate::page::sequence::Decoder;
 use crate::plan::date::Date;
 use crate::summary::tolerated::KnownFailure;
 
@@ -75,9 +74,8 @@ pub struct Sim {
     pub(super) variables: Vec<String>,
     pub(super) has_timer_slack: bool,
     pub(super) seeds_per_start: u64,
-    pub(super) decoder: Option<Decoder>,
     #[cfg(madsim)]
-    pub(super) detector: Option<crate::run::steps::protocol::Detector>,
+    pub(super) detector: Option<crate::run::decode::Detector>,
     #[cfg(madsim)]
     pub(super) starts: start::Known,
 }
@@ -107,7 +105,6 @@ impl Default for Sim {
             variables: Vec::new(),
             has_timer_slack: false,
             seeds_per_start: 1,
-            decoder: None,
             #[cfg(madsim)]
             detector: None,
             #[cfg(madsim)]
@@ -309,17 +306,18 @@ impl Sim {
         self.seeds_per_start = SEEDS_PER_START;
     }
 
-    /// Sets what puts the messages on a page into words.
-    #[doc(hidden)]
-    pub fn decoder(&mut self, decoder: Decoder) {
-        self.decoder = Some(decoder);
-    }
-
-    /// Sets what decodes a connection during the run, for the names of its steps.
+    /// Sets what finds the decoder of a connection, for the names of its steps and for pages.
     #[cfg(madsim)]
     #[doc(hidden)]
-    pub fn detector(&mut self, detector: crate::run::steps::protocol::Detector) {
+    pub fn detector(&mut self, detector: crate::run::decode::Detector) {
         self.detector = Some(detector);
+    }
+
+    pub(super) const fn has_detector(&self) -> bool {
+        #[cfg(madsim)]
+        return self.detector.is_some();
+        #[cfg(not(madsim))]
+        false
     }
 
     /// Sets what a run asks when all work has ended. If that names a mistake of the test, the

@@ -14,7 +14,7 @@ use self::script::{JobRun, LastOperation, Node, Operation, Script};
 use crate::dice::{Dice, Die};
 use crate::machine::ClientNo;
 use crate::plan::draw::{self, Size};
-use crate::plan::{Guards, Length, Links, Reseed, VERSION};
+use crate::plan::{DECODERS, Guards, Length, Links, Reseed, VERSION};
 use crate::sim::describe::Sim;
 use crate::sim::describe::clients::Clients;
 
@@ -60,6 +60,7 @@ pub(crate) fn empty(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Scr
         linux_tcp: true,
         wide_last_links: true,
         digests_verdict: true,
+        decoders: if sim.has_detector() { DECODERS } else { 0 },
         shared_start: sim.shares_start(),
         timer_slack_us: if sim.has_timer_slack {
             machines.stream("slack", 0, 0).weighted(&SLACKS_US)

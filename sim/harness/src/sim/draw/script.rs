@@ -13,8 +13,8 @@ use crate::plan::date::Date;
 use crate::plan::step::Step;
 use crate::plan::text::{self, field, lines};
 use crate::plan::{
-    At, Cause, Expect, Fault, FaultKind, Guards, Header, Length, Links, Place, Plan, PlanError,
-    Reseed, Stage, VERSION, is_default,
+    At, Cause, DECODERS, Expect, Fault, FaultKind, Guards, Header, Length, Links, Place, Plan,
+    PlanError, Reseed, Stage, VERSION, is_default,
 };
 use crate::sim::describe::role::FileSystem;
 use crate::sim::describe::{LENGTHS, Sim};
@@ -54,6 +54,9 @@ pub struct Script {
     /// The digest of a run also covers which checks it violates.
     #[serde(default)]
     pub(crate) digests_verdict: bool,
+    /// The edition of the decoders that name its steps.
+    #[serde(default)]
+    pub(crate) decoders: u8,
     /// Nodes begin with the disks that all seeds share. Else each prepares its own.
     #[serde(default)]
     pub(crate) shared_start: bool,
@@ -204,6 +207,9 @@ impl Script {
             } else if op.overtakes && !self.trial {
                 return Err(format!("operation {} `overtakes`, which needs a `trial`", op.id));
             }
+        }
+        if self.decoders > DECODERS {
+            return Err(format!("`decoders` is {}, and this build has {DECODERS}", self.decoders));
         }
         if self.testing.is_some() && !self.trial {
             return Err("`testing` needs a `trial`".to_owned());
@@ -401,6 +407,7 @@ impl Plan for Script {
         fields.extend(self.linux_tcp.then(|| field("linux_tcp", &true)));
         fields.extend(self.wide_last_links.then(|| field("wide_last_links", &true)));
         fields.extend(self.digests_verdict.then(|| field("digests_verdict", &true)));
+        fields.extend((self.decoders > 0).then(|| field("decoders", &self.decoders)));
         fields.extend(self.shared_start.then(|| field("shared_start", &true)));
         fields.extend(
             (self.timer_slack_us > 0).then(|| field("timer_slack_us", &self.timer_slack_us)),

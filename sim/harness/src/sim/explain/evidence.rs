@@ -9,8 +9,8 @@ use starling_world::post_mortem::Remains;
 
 use crate::output::plain;
 use crate::page::seconds;
-use crate::page::sequence::Decoder;
 use crate::report::{Excerpt, LAST_LINES, THREADS, Verdict};
+use crate::run::decode::Detector;
 use crate::sim::describe::check::Call;
 use crate::sim::run::verdict::Checked;
 use crate::symptom::is_stack_frame;
@@ -29,7 +29,7 @@ type Machines<'a> = [(String, &'a Remains)];
 
 impl Checked {
     /// The evidence of a run with so many nodes. What says most about the cause comes first.
-    pub(super) fn evidence(&self, nodes: usize, decoder: Option<Decoder>) -> Vec<Excerpt> {
+    pub(super) fn evidence(&self, nodes: usize, detector: Option<Detector>) -> Vec<Excerpt> {
         let machines = (0..).zip(self.run.trace.remains()).skip(1).take(nodes);
         let mut machines: Vec<(String, &Remains)> =
             machines.map(|(number, remains)| (self.run.machine_name(number), remains)).collect();
@@ -42,7 +42,7 @@ impl Checked {
             machines.retain(is_to_blame);
         }
         let mut all = Vec::from_iter(self.dead_connections());
-        all.extend(self.data(&machines, decoder));
+        all.extend(self.data(&machines, detector));
         let stuck =
             machines.iter().filter(|(_, remains)| !is_safety && !remains.threads.is_empty());
         let threads = Vec::from_iter(stuck.take(2 * MACHINES_MAX).map(|(name, remains)| Excerpt {
@@ -107,9 +107,9 @@ impl Checked {
     }
 
     /// What has become of the value that a violation is about, and what the disks have lost.
-    fn data(&self, machines: &Machines<'_>, decoder: Option<Decoder>) -> Vec<Excerpt> {
+    fn data(&self, machines: &Machines<'_>, detector: Option<Detector>) -> Vec<Excerpt> {
         let losses = losses::until(machines, self.shown_ns().unwrap_or(u64::MAX));
-        let trail = self.trail(machines, decoder);
+        let trail = self.trail(machines, detector);
         let mut all = Vec::new();
         if let Some(trail) = &trail {
             all.extend(losses::blamed(trail));

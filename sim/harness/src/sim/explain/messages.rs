@@ -7,11 +7,16 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use starling_world::capture::{Kind, Seen};
 
-use crate::page::sequence::{Decoded, Decoder};
+use crate::run::decode::names::is_tls;
+use crate::run::decode::reader::{Reader, Rest};
+use crate::run::decode::{Detector, FrameKind};
 use crate::text::{MESSAGE_CHARS_MAX, as_text};
 
 /// So much of a message is searched for values.
 const SEARCHED_BYTES: usize = 16 << 10;
+
+/// The messages of one direction of a connection, in their order: their bytes and their words.
+type Decoded = Vec<(Range<usize>, String)>;
 
 /// What one machine has sent to another at one moment.
 pub(super) struct Message {
@@ -60,7 +65,7 @@ struct Stream {
 }
 
 /// All messages between machines, in the order in which they were sent.
-pub(super) fn of(packets: &[Seen], decoder: Option<Decoder>) -> Vec<Message> {
+pub(super) fn of(packets: &[Seen], detector: Option<Detector>) -> Vec<Message> {
     let (mut connections, mut all) = (BTreeMap::<usize, [Stream; 2]>::new(), Vec::<Message>::new());
     let mut datagrams = BTreeMap::new();
     for seen @ Seen { at_ns, flow, data, machines, .. } in
@@ -84,15 +89,58 @@ pub(super) fn of(packets: &[Seen], decoder: Option<Decoder>) -> Vec<Message> {
         }
     }
     for streams in connections.values() {
-        let decoded = decoder
-            .map(|decode| decode([&streams[0].bytes, &streams[1].bytes]))
-            .unwrap_or_default();
+        let decoded = decode(streams, detector);
         all.extend(
             streams.iter().zip(decoded).flat_map(|(stream, decoded)| stream.messages(decoded)),
         );
     }
     all.sort_by_key(|message| message.sent_ns);
     all
+}
+
+/// Reads what the client and the server have sent, in the order of its times.
+fn decode(streams: &[Stream; 2], detector: Option<Detector>) -> [Decoded; 2] {
+    let mut writes = Vec::new();
+    for (side, stream) in streams.iter().enumerate() {
+        let mut start = 0;
+        for (end, at_ns) in &stream.sent {
+            writes.push((*at_ns, side, start..*end));
+            start = *end;
+        }
+    }
+    writes.sort_by_key(|(at_ns, side, _)| (*at_ns, *side));
+    let (mut reader, mut decoded) = (Reader::newest(detector), [Vec::new(), Vec::new()]);
+    for (_, side, write) in writes {
+        let (stream, own) = (&streams[side], &mut decoded[side]);
+        let reading = reader.read(side == 1, &stream.bytes[write.clone()]);
+        let mut start = write.start - reading.earlier_len;
+        stream.show_as_written(own, start);
+        for frame in reading.frames {
+            let end = start + frame.len;
+            match own.last_mut() {
+                Some(last) if matches!(frame.kind, FrameKind::Rest) => {
+                    extend(last, end, &frame.text)
+                }
+                Some(_) | None => own.push((start..end, frame.text)),
+            }
+            start = end;
+        }
+        if reading.rest == Rest::Skipped {
+            stream.show_as_written(own, write.end);
+        }
+    }
+    for (stream, own) in streams.iter().zip(&mut decoded) {
+        stream.show_as_written(own, stream.bytes.len());
+    }
+    decoded
+}
+
+/// Adds the bytes up to `end` to a message, and as much of their `text` as it has room for.
+fn extend((bytes, words): &mut (Range<usize>, String), end: usize, text: &str) {
+    bytes.end = end;
+    if !text.is_empty() && words.len() < MESSAGE_CHARS_MAX {
+        words.extend([if words.contains(": ") { " " } else { ": " }, text]);
+    }
 }
 
 impl Stream {
@@ -117,13 +165,25 @@ impl Stream {
         }
     }
 
-    /// What is behind the `decoded` part is shown as it was written.
-    fn messages(&self, mut decoded: Decoded) -> Vec<Message> {
-        for (end, _) in &self.sent {
-            let start = decoded.last().map_or(0, |last| last.0.end);
-            decoded
-                .extend((start < *end).then(|| (start..*end, as_text(&self.bytes[start..*end]))));
+    /// Adds the bytes between the end of `decoded` and `until`, which no decoder has read.
+    fn show_as_written(&self, decoded: &mut Decoded, until: usize) {
+        let mut start = decoded.last().map_or(0, |last| last.0.end);
+        while start < until {
+            let end = self.sent[self.sent.partition_point(|mark| mark.0 <= start)].0.min(until);
+            let bytes = &self.bytes[start..end];
+            // The writes of TLS may end within a record.
+            let has_tls = is_tls(bytes) || decoded.last().is_some_and(|last| self.is_tls_at(last));
+            let text = if has_tls { format!("TLS, {} bytes", bytes.len()) } else { as_text(bytes) };
+            decoded.push((start..end, text));
+            start = end;
         }
+    }
+
+    fn is_tls_at(&self, (bytes, _): &(Range<usize>, String)) -> bool {
+        is_tls(&self.bytes[bytes.clone()])
+    }
+
+    fn messages(&self, mut decoded: Decoded) -> Vec<Message> {
         let time = |marks: &[(usize, u64)], end: usize| {
             marks.get(marks.partition_point(|mark| mark.0 < end)).map(|mark| mark.1)
         };

@@ -22,7 +22,7 @@ pub(super) fn run(
 ) -> Checked {
     let mut checked = crate::sim::run::run(sim, plan, keeping, branch);
     if !matches!(checked.run.report.verdict, Verdict::Ok | Verdict::Harness) {
-        checked.run.report.evidence = checked.evidence(plan.nodes.len(), sim.decoder);
+        checked.run.report.evidence = checked.evidence(plan.nodes.len(), sim.detector);
     }
     checked
 }

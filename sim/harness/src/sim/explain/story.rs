@@ -128,7 +128,7 @@ pub(crate) fn story(sim: &Sim, plan: &Script) -> Story {
     story.about_steps = "What nodes and clients did.".to_owned();
     story.steps = steps(plan, &checked, proofs, lead.and_then(|lead| lead.observation));
     if story.report.verdict != Verdict::Ok {
-        let messages = super::messages::of(&capture.packets, sim.decoder);
+        let messages = super::messages::of(&capture.packets, sim.detector);
         story.sequence = super::sequence::of(&checked, &messages, plan);
         story
             .sequence

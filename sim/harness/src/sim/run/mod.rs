@@ -26,7 +26,7 @@ use self::servers::equip;
 use self::verdict::Checked;
 use crate::machine::NodeNo;
 use crate::report::Verdict;
-use crate::run::steps::protocol::Detector;
+use crate::run::decode::Detector;
 use crate::run::{self, Course, Extras, lock};
 use crate::sim::describe::clients::{AnyCall, Clients};
 use crate::sim::describe::control::AnyScript;
@@ -101,7 +101,11 @@ pub(super) fn run(
     let (inside, limits) = (Arc::clone(&shared), Limits::of(sim, plan));
     let mut run = run::run_with(plan, extras, shared.clone(), (keeping, &[]), move |cluster, _| {
         equip(&inside, cluster);
-        lock(&cluster.steps).skips_large = inside.plan().testing.is_some();
+        lock(&cluster.steps).decoding = run::decode::reader::Settings {
+            detector: inside.detector,
+            edition: inside.plan().decoders,
+            skips_large: inside.plan().testing.is_some(),
+        };
         if inside.clients.is_some() {
             starling_world::capture::keep();
         }

@@ -12,7 +12,6 @@ use starling_world::{fs, machine, signal, time};
 
 use super::Shared;
 use crate::machine::NodeNo;
-use crate::run::steps::protocol::Detector;
 use crate::run::{BoxFuture, Cluster, Probe, Servers, address, lock};
 use crate::sim::describe::job::Attempt;
 use crate::sim::describe::role::{FileSystem, Server};
@@ -73,10 +72,6 @@ impl Servers for Shared {
 
     fn ready_within(&self) -> Duration {
         self.ready_within
-    }
-
-    fn detector(&self) -> Option<Detector> {
-        self.detector
     }
 
     fn is_repeatable(&self, node: NodeNo, request: &str) -> bool {

@@ -1,53 +1,30 @@
-//! Puts the bytes of a connection into words, for the page of a failure and the names of steps.
+//! The decoders of the protocols that the harness does not know itself. It has HTTP/1.
 //!
-//! The first bytes of the client tell the protocol. Decoding ends at the first message that is
-//! broken or cut short, and the page shows the rest as text.
+//! They name the steps of `explore`, tell what each can change, and put the messages on a page into
+//! words. The first bytes of a connection tell its protocol.
 
+mod http2;
+mod mysql;
 mod postgresql;
 mod resp;
+mod sql;
 #[cfg(test)]
 mod tests;
 
-use starling_harness::internal::{Decoded, Protocol, decode_http};
+use starling_harness::internal::Protocol;
 
-/// The length and the words of the message with which some bytes begin.
-type Next = Option<(usize, String)>;
+/// The most prepared statements that a decoder remembers for one connection.
+const STATEMENTS_MAX: usize = 4_096;
 
-/// Gets what the client and the server have sent.
-pub(super) fn decode(streams: [&[u8]; 2]) -> [Decoded; 2] {
-    match (streams[0], detect(streams[0])) {
-        ([0x16, 3, ..], _) => streams.map(|bytes| each(bytes, tls)),
-        (_, Some(mut protocol)) => {
-            [protocol.decode(false, streams[0]), protocol.decode(true, streams[1])]
-        }
-        (_, None) => decode_http(streams),
-    }
-}
-
-/// The protocol of a client that begins with these bytes. The harness knows HTTP and TLS itself.
-pub(super) fn detect(bytes: &[u8]) -> Option<Box<dyn Protocol>> {
+/// The protocol of a connection whose first write has these bytes.
+pub(super) fn detect(is_reply: bool, bytes: &[u8]) -> Option<Box<dyn Protocol>> {
     match bytes {
+        _ if http2::is_opening(is_reply, bytes) => Some(Box::new(http2::Http2::new())),
+        _ if is_reply => mysql::Mysql::greeted_with(bytes).map(|own| Box::new(own) as _),
         [0, 0, _, _, 0, 3, 0, ..] | [0, 0, 0, _, 4, 210, 22, ..] => {
             Some(Box::new(postgresql::Postgresql::default()))
         }
-        [b'*', b'0'..=b'9', ..] => Some(Box::new(resp::Resp)),
+        [b'*', b'0'..=b'9', ..] => Some(Box::new(resp::Resp::default())),
         _ => None,
     }
-}
-
-fn each(bytes: &[u8], mut next: impl FnMut(&[u8]) -> Next) -> Decoded {
-    let (mut all, mut start) = (Vec::new(), 0);
-    while let Some((len, text)) =
-        next(&bytes[start..]).filter(|(len, _)| (1..=bytes.len() - start).contains(len))
-    {
-        all.push((start..start + len, text));
-        start += len;
-    }
-    all
-}
-
-fn tls(bytes: &[u8]) -> Next {
-    let [20..=23, 3, _, high, low, ..] = *bytes else { return None };
-    let len = usize::from(u16::from_be_bytes([high, low]));
-    Some((5 + len, format!("TLS, {len} bytes")))
 }

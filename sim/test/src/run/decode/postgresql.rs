@@ -6,91 +6,123 @@ use std::collections::BTreeMap;
 
 use fallible_iterator::FallibleIterator as _;
 use postgres_protocol::message::backend::{ErrorFields, Header, Message};
-use starling_harness::internal::{Decoded, Protocol, as_text};
+use starling_harness::internal::{Effect, Frame, Next, Protocol, as_text, is_tls};
 
-use super::{Next, each, tls};
+use super::STATEMENTS_MAX;
+use super::sql::{Statements, Transaction};
+
+/// The server keeps no more of the name of a statement.
+const NAME_BYTES_MAX: usize = 63;
 
 #[derive(Default)]
 pub(super) struct Postgresql {
     /// The server answers each offer of encryption with a single byte.
     offers: u32,
-    statements: BTreeMap<Vec<u8>, String>,
+    /// The prepared statements with their texts, by their names.
+    prepared: BTreeMap<Vec<u8>, (String, Statements)>,
+    transaction: Transaction,
 }
 
 impl Protocol for Postgresql {
-    fn decode(&mut self, is_reply: bool, bytes: &[u8]) -> Decoded {
-        each(bytes, |bytes| if is_reply { self.of_server(bytes) } else { self.of_client(bytes) })
-    }
-
-    /// A statement without its parameters, and a row without its values.
-    fn name<'a>(&self, text: &'a str) -> &'a str {
-        let bare = ["connect", "row"].into_iter().find(|word| text.starts_with(word));
-        bare.unwrap_or_else(|| text.split_once("; $1 = ").map_or(text, |(statement, _)| statement))
+    fn next(&mut self, is_reply: bool, bytes: &[u8]) -> Next {
+        if is_tls(bytes) {
+            return Next::Foreign;
+        }
+        let frame = if is_reply { self.of_server(bytes) } else { self.of_client(bytes) };
+        frame.map_or(Next::Partial, Next::Frame)
     }
 }
 
 impl Postgresql {
-    fn of_client(&mut self, bytes: &[u8]) -> Next {
+    fn of_client(&mut self, bytes: &[u8]) -> Option<Frame> {
         match *bytes {
             [0, 0, 0, 8, _, _, _, _, ..] => {
-                self.offers += 1;
-                Some((8, String::new()))
+                self.offers = self.offers.saturating_add(1);
+                Some(message(8, String::new(), Effect::Read))
             }
             [0, 0, high, low, ..] => {
                 let len = usize::from(u16::from_be_bytes([high, low]));
                 let settings = as_text(bytes.get(8..len)?).replace('·', " ");
-                Some((
-                    len,
-                    if bytes[4] == 0 {
-                        format!("connect: {settings}")
-                    } else {
-                        "cancel".to_owned()
-                    },
-                ))
+                Some(if bytes[4] == 0 {
+                    message(len, format!("connect: {settings}"), Effect::Read)
+                } else {
+                    message(len, "cancel".to_owned(), Effect::Lasting)
+                })
             }
-            _ => tls(bytes).or_else(|| request(bytes, &mut self.statements)),
+            _ => self.request(bytes),
         }
     }
 
-    fn of_server(&mut self, bytes: &[u8]) -> Next {
-        if self.offers > 0 && !bytes.is_empty() {
+    fn of_server(&mut self, bytes: &[u8]) -> Option<Frame> {
+        if self.offers > 0 {
             self.offers -= 1;
-            return Some((1, String::new()));
+            return Some(message(1, String::new(), Effect::Read));
         }
-        tls(bytes).or_else(|| response(bytes))
+        let frame = frame(bytes)?;
+        if let [b'Z', .., status] = frame {
+            self.transaction.set_open(*status != b'I');
+        }
+        // A notification or a stream of changes is news for the client.
+        let effect = if b"Ad".contains(&frame[0]) { Effect::Lasting } else { Effect::Read };
+        Some(message(frame.len(), response(frame)?, effect))
     }
+
+    fn request(&mut self, bytes: &[u8]) -> Option<Frame> {
+        let frame = frame(bytes)?;
+        let mut fields = frame[5..].splitn(3, |byte| *byte == 0);
+        let mut effect = self.transaction.idle_effect();
+        let text = match frame[0] {
+            b'Q' => {
+                let sql = fields.next()?;
+                effect = self.transaction.run(&Statements::parse(sql));
+                as_text(sql)
+            }
+            b'P' => {
+                let (name, sql) = (fields.next()?, fields.next()?);
+                if self.prepared.len() == STATEMENTS_MAX {
+                    self.prepared.pop_last();
+                }
+                self.prepared.insert(key(name).into(), (as_text(sql), Statements::parse(sql)));
+                if bytes.get(frame.len()) == Some(&b'B') {
+                    String::new()
+                } else {
+                    format!("prepare: {}", as_text(sql))
+                }
+            }
+            b'B' => {
+                let known = self.prepared.get(key(fields.nth(1)?)).cloned();
+                let (text, statements) = known.unwrap_or((String::new(), Statements::unknown()));
+                let text = text + &parameters(fields.next()?)?;
+                effect = self.transaction.run(&statements);
+                text
+            }
+            b'd' => {
+                effect = Effect::Lasting;
+                as_text(&frame[5..])
+            }
+            b'p' => "(a password)".to_owned(),
+            b'X' => "disconnect".to_owned(),
+            _ => String::new(),
+        };
+        Some(message(frame.len(), text, effect))
+    }
+}
+
+/// A statement is named without its parameters, and a row without its values.
+fn message(len: usize, text: String, effect: Effect) -> Frame {
+    let bare = ["connect", "row"].into_iter().find(|word| text.starts_with(word));
+    let statement = text.split_once("; $1 = ").map_or(&*text, |(statement, _)| statement);
+    let name = bare.unwrap_or(statement).to_owned();
+    Frame::message(len, text, &name, effect)
+}
+
+fn key(name: &[u8]) -> &[u8] {
+    &name[..name.len().min(NAME_BYTES_MAX)]
 }
 
 /// The first message.
 fn frame(bytes: &[u8]) -> Option<&[u8]> {
     bytes.get(..=usize::try_from(Header::parse(bytes).ok()??.len()).ok()?)
-}
-
-/// `statements` has the prepared ones, by their names.
-fn request(bytes: &[u8], statements: &mut BTreeMap<Vec<u8>, String>) -> Next {
-    let frame = frame(bytes)?;
-    let mut fields = frame[5..].splitn(3, |byte| *byte == 0);
-    let text = match frame[0] {
-        b'Q' => as_text(fields.next()?),
-        b'P' => {
-            let (name, text) = (fields.next()?, as_text(fields.next()?));
-            statements.insert(name.into(), text.clone());
-            if bytes.get(frame.len()) == Some(&b'B') {
-                String::new()
-            } else {
-                format!("prepare: {text}")
-            }
-        }
-        b'B' => {
-            statements.get(fields.nth(1)?).cloned().unwrap_or_default()
-                + &parameters(fields.next()?)?
-        }
-        b'd' => as_text(&frame[5..]),
-        b'p' => "(a password)".to_owned(),
-        b'X' => "disconnect".to_owned(),
-        _ => String::new(),
-    };
-    Some((frame.len(), text))
 }
 
 fn parameters(mut rest: &[u8]) -> Option<String> {
@@ -121,8 +153,7 @@ fn value(bytes: Option<&[u8]>) -> String {
     }
 }
 
-fn response(bytes: &[u8]) -> Next {
-    let frame = frame(bytes)?;
+fn response(frame: &[u8]) -> Option<String> {
     // The severity, the code and the message.
     let trouble = |fields: ErrorFields<'_>| {
         let shown = fields.filter(|field| Ok(b"SCM".contains(&field.type_())));
@@ -147,5 +178,5 @@ fn response(bytes: &[u8]) -> Next {
         Some(Message::CopyData(body)) => as_text(body.data()),
         _ => String::new(),
     };
-    Some((frame.len(), text))
+    Some(text)
 }

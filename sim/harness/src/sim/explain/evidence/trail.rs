@@ -8,8 +8,8 @@ use starling_world::disk::{Changed, Loss};
 use starling_world::post_mortem::Remains;
 
 use super::{Ack, Machines, clean, row};
-use crate::page::sequence::Decoder;
 use crate::report::{Excerpt, Verdict};
+use crate::run::decode::Detector;
 use crate::sim::describe::check::Outcome;
 use crate::sim::explain::messages::{self, Message};
 use crate::sim::explain::value::Value;
@@ -57,7 +57,7 @@ impl Checked {
     pub(super) fn trail<'a>(
         &'a self,
         machines: &'a Machines<'a>,
-        decoder: Option<Decoder>,
+        detector: Option<Detector>,
     ) -> Option<Trail<'a>> {
         let found = self.found.first().filter(|_| self.run.report.verdict == Verdict::Safety)?;
         let mut writes = Vec::new();
@@ -72,7 +72,7 @@ impl Checked {
         if writes.is_empty() {
             return None;
         }
-        let messages = messages::of(&self.run.trace.capture().packets, decoder);
+        let messages = messages::of(&self.run.trace.capture().packets, detector);
         let mut last = None;
         for (ack, value) in writes {
             let trail = self.follow(ack, value, &messages, machines);

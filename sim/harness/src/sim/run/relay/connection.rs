@@ -18,8 +18,9 @@ use super::exchange::{Exchange, Sequel, Treatment};
 use super::message::{Message, Reading};
 use super::round::{Entry, Handling, Round};
 use super::{LOOK, Relay, resend};
+use crate::run::decode::http_target;
+use crate::run::decode::names::{name_of, without_query};
 use crate::run::http::{Expected, Framing};
-use crate::run::steps::protocol::{http_target, name_of, without_query};
 
 pub(super) const READ_BYTES: usize = 64 << 10;
 /// After this time, a response that has begun is a stream, and one that has not is overdue. It is

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use super::message::{Message, is_gap, words};
+use crate::run::decode::names::is_tls;
 use crate::run::http::{Expected, Framing};
-use crate::run::steps::protocol::is_tls;
 use crate::symptom;
 
 /// A response is delayed if it takes so much longer than usual. No node is down for less.
