@@ -62,7 +62,7 @@ impl<S: Subject> Cli<'_, S> {
         announce("steps", &trial, &coverage, arguments.verbose);
         let Shard { number, of } = arguments.shard;
         let is_own = |at: usize| at as u64 % of == number - 1;
-        search.cover(&trial, &mut coverage, is_own)?;
+        search.cover(&trial, &mut coverage, 0, is_own)?;
 
         let nodes = subject.nodes_with_first_start(&trial);
         let has_no_new_data = calm.tests.has_no_new_data;
@@ -77,7 +77,7 @@ impl<S: Subject> Cli<'_, S> {
             announce("first run", &trial, &more, arguments.verbose);
             let known = coverage.choices.len();
             coverage.append(more);
-            search.cover(&first_run, &mut coverage, |at| at >= known && is_own(at))?;
+            search.cover(&first_run, &mut coverage, known, is_own)?;
         }
 
         let mut gaps = gaps::of(subject, &trial, &coverage);

@@ -7,7 +7,7 @@ use crate::plan::fault::{SIGNALS, signal_name};
 use crate::plan::rows::Fault;
 use crate::plan::step::{Keeps, Step, Surroundings, status_name};
 use crate::plan::{self, At, FaultKind, Plan};
-use crate::report::steps::{Call, Medium, Repeat, Taken};
+use crate::report::steps::{Call, Effect, FEW, Medium, Position, Repeat, Taken};
 use crate::subject::Exploring;
 
 /// How long a node stays down, or its disk stays full.
@@ -33,6 +33,19 @@ pub(crate) struct Choice {
     /// The fault in a word or two, and in a sentence.
     pub(crate) label: String,
     pub(crate) sentence: String,
+    pub(crate) priority: Priority,
+}
+
+/// The faults that come first in this order are the most likely to show a mistake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Priority {
+    /// One effect may happen without the next.
+    BetweenEffects,
+    AtEffect,
+    AtRead,
+    /// Another fault nearby most often has the same outcome.
+    BesideAnother,
+    AtPollOrCache,
 }
 
 impl Choice {
@@ -55,17 +68,33 @@ impl Choice {
             _ => 4,
         }
     }
+}
 
-    /// True if another fault nearby most often has the same outcome, so that this one can come
-    /// last. A kill after a message is much like one before the next, for one.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the others depend only on their step")]
-    pub(crate) const fn has_neighbour(&self) -> bool {
-        let is_to_node = matches!(self.step.to, Some(Machine::Node(_)));
-        match self.fault.what {
-            FaultKind::PowerLoss { .. } | FaultKind::ConnectionReset { .. } => false,
-            FaultKind::HttpError { status, .. } => status == 429,
-            _ => self.step.after_writes > 0 || self.step.response && is_to_node,
+impl Priority {
+    fn of(what: &FaultKind, step: &Step, taken: &Taken) -> Self {
+        let Position { effect, is_between_effects, .. } = taken.position;
+        if effect == Effect::Expiring || taken.times > FEW {
+            Self::AtPollOrCache
+        } else if has_neighbour(what, step) {
+            Self::BesideAnother
+        } else if is_between_effects {
+            Self::BetweenEffects
+        } else if effect == Effect::Read {
+            Self::AtRead
+        } else {
+            Self::AtEffect
         }
+    }
+}
+
+/// A kill after a message is much like one before the next, for one.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the others depend only on their step")]
+const fn has_neighbour(what: &FaultKind, step: &Step) -> bool {
+    let is_to_node = matches!(step.to, Some(Machine::Node(_)));
+    match what {
+        FaultKind::PowerLoss { .. } | FaultKind::ConnectionReset { .. } => false,
+        FaultKind::HttpError { status, .. } => *status == 429,
+        _ => step.after_writes > 0 || step.response && is_to_node,
     }
 }
 
@@ -296,6 +325,7 @@ impl<P: Plan> Chooser<'_, P> {
         let others = self.plan.faults().into_iter().chain(self.plan.outages());
         let id = others.map(|fault| fault.id + 1).max().unwrap_or(0);
         self.choices.all.push(Choice {
+            priority: Priority::of(&what, &step, self.taken),
             sentence: step.words(&what, &self.plan.stage(), around),
             fault: plan::Fault { id, at: At::Ms(0), for_ms, what },
             step,

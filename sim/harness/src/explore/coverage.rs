@@ -33,6 +33,7 @@ impl Outcome {
             Self::Passed | Self::Failed | Self::Known | Self::Alike | Self::Inconclusive => None,
             Self::NotBegun => Some("could not begin"),
             Self::OtherShard => Some("in other shards"),
+            Self::Represented => Some("like one that is tried"),
             Self::Untried => Some("not reached"),
         }
     }
@@ -58,7 +59,10 @@ impl Tally {
                     tally.checked += 1
                 }
                 Outcome::Inconclusive => tally.inconclusive += 1,
-                Outcome::NotBegun | Outcome::OtherShard | Outcome::Untried => tally.left_out += 1,
+                Outcome::NotBegun
+                | Outcome::OtherShard
+                | Outcome::Represented
+                | Outcome::Untried => tally.left_out += 1,
             }
             tally.failed += usize::from(*outcome == Outcome::Failed);
             tally.known += usize::from(*outcome == Outcome::Known);
@@ -71,7 +75,8 @@ impl Tally {
 fn in_words(outcomes: &[Outcome], noun: &str) -> String {
     let Tally { checked, inconclusive, left_out, .. } = Tally::of(outcomes);
     let mut reasons = Vec::new();
-    for outcome in [Outcome::OtherShard, Outcome::Untried, Outcome::NotBegun] {
+    for outcome in [Outcome::Represented, Outcome::OtherShard, Outcome::Untried, Outcome::NotBegun]
+    {
         let count = outcomes.iter().filter(|own| **own == outcome).count();
         reasons.extend(outcome.gap().filter(|_| count > 0).map(|why| format!("{count} {why}")));
     }

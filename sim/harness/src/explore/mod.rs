@@ -14,6 +14,7 @@
 mod alike;
 pub(crate) mod choices;
 pub(crate) mod coverage;
+mod equivalence;
 pub(crate) mod first_start;
 pub(crate) mod gaps;
 pub(crate) mod sample;

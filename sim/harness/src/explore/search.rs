@@ -8,7 +8,7 @@ use super::choices::{self, Choice};
 use super::coverage::{Coverage, counted};
 use super::first_start::Wanted;
 use super::gaps::Gap;
-use super::{caused, sample};
+use super::{caused, equivalence, sample};
 use crate::output::Status;
 use crate::page::sequence::Outcome;
 use crate::plan::Plan;
@@ -34,7 +34,7 @@ pub(crate) struct Settings {
     pub(crate) jobs: usize,
     /// After each fault, it also tries all at the steps that this one causes.
     pub(crate) has_second_faults: bool,
-    /// It runs each fault at each call on a disk: it neither samples calls nor merges faults.
+    /// It runs each fault at each step: it neither samples calls on disks nor merges faults.
     pub(crate) has_all_steps: bool,
     pub(crate) time_budget: Option<Duration>,
     pub(crate) fail_fast: bool,
@@ -49,6 +49,9 @@ pub(crate) trait Results<P> {
 
     /// Notes a fault that leaves the same state as the `other`, which has this `outcome`.
     fn add_alike(&mut self, name: &str, sentence: &str, other: &str, outcome: Outcome);
+
+    /// Notes a fault that is not tried, since the `other` stands for it.
+    fn add_represented(&mut self, name: &str, sentence: &str, other: &str);
 
     /// Notes a fault whose test has no verdict.
     fn note_doubt(&mut self, name: &str, sentence: &str, doubt: Doubt);
@@ -104,17 +107,28 @@ impl<'a, S: Subject, R: Results<S::Plan>> Search<'a, S, R> {
         steps
     }
 
-    /// Tries the choices of `coverage` at the places that `is_own` picks, and notes their outcomes
-    /// there.
+    /// Tries the choices of `coverage` from the place `from` on, as far as `is_own` picks them, and
+    /// notes their outcomes there.
     pub(crate) fn cover(
         &mut self,
         trial: &S::Plan,
         coverage: &mut Coverage,
+        from: usize,
         is_own: impl Fn(usize) -> bool,
     ) -> Result<(), SearchError> {
-        let own = Vec::from_iter((0..coverage.choices.len()).filter(|at| is_own(*at)));
-        let named = |at: &usize| ((at + 1).to_string(), coverage.choices[*at].clone());
-        let first = Vec::from_iter(own.iter().map(named));
+        let (mut own, mut first) = (Vec::new(), Vec::new());
+        let name = |at: usize| (from + at + 1).to_string();
+        let reduced = self.reduce(&coverage.steps, &mut coverage.choices[from..]);
+        for (at, tried) in reduced.into_iter().enumerate().filter(|(at, _)| is_own(from + at)) {
+            let choice = &coverage.choices[from + at];
+            if tried == at {
+                own.push(from + at);
+                first.push((name(at), choice.clone()));
+            } else {
+                self.results.add_represented(&name(at), &choice.sentence, &name(tried));
+                coverage.outcomes[from + at] = Outcome::Represented;
+            }
+        }
         let outcomes = self.try_distinct(trial, &first)?;
         let mut passed = Vec::new();
         for ((place, outcome), fault) in own.into_iter().zip(outcomes).zip(first) {
@@ -130,6 +144,23 @@ impl<'a, S: Subject, R: Results<S::Plan>> Search<'a, S, R> {
         self.status.clear();
         self.trunk = None;
         Ok(())
+    }
+
+    /// For each of `choices`, the place of the one that is tried for it. That one says how many it
+    /// stands for, and is tried as early as any of them would be.
+    fn reduce(&self, steps: &[Taken], choices: &mut [Choice]) -> Vec<usize> {
+        if self.settings.has_all_steps {
+            return (0..choices.len()).collect();
+        }
+        let (tried, mut counts) = (equivalence::representatives(steps, choices), BTreeMap::new());
+        for (place, other) in tried.iter().copied().enumerate() {
+            choices[other].priority = choices[other].priority.min(choices[place].priority);
+            *counts.entry(other).or_insert(0) += 1;
+        }
+        for (place, count) in counts.into_iter().filter(|(_, count)| *count > 1) {
+            choices[place].sentence += &format!(" (for {count} faults)");
+        }
+        tried
     }
 
     /// Begins `trial`, which is a first run. Returns its `wanted` faults, if there are any.
@@ -178,9 +209,18 @@ impl<'a, S: Subject, R: Results<S::Plan>> Search<'a, S, R> {
             let plan = self.branch(trial, choice);
             let steps = caused(self.run_whole(&plan)?.steps, &choice.step, calm);
             let steps = self.sample(&plan, steps);
-            let second = choices::of(self.subject, &plan, &steps).all.into_iter().zip(1..);
-            let second =
-                Vec::from_iter(second.map(|(choice, number)| (format!("{name}-{number}"), choice)));
+            let mut all = choices::of(self.subject, &plan, &steps).all;
+            let (tried, mut second) = (self.reduce(&steps, &mut all), Vec::new());
+            let own_name = |at: usize| format!("{name}-{}", at + 1);
+            for (at, choice) in all.into_iter().enumerate() {
+                if tried[at] == at {
+                    second.push((own_name(at), choice));
+                } else {
+                    let other = own_name(tried[at]);
+                    self.results.add_represented(&own_name(at), &choice.sentence, &other);
+                    outcomes.push(Outcome::Represented);
+                }
+            }
             let title = format!("second faults after {} of {}", done + 1, first.len());
             outcomes.extend(self.try_all(&plan, &second, &title)?);
         }
@@ -207,7 +247,7 @@ impl<'a, S: Subject, R: Results<S::Plan>> Search<'a, S, R> {
     ) -> Result<Vec<Outcome>, SearchError> {
         let (mut outcomes, mut known) = (vec![None; faults.len()], States::default());
         let mut order = Vec::from_iter(0..faults.len());
-        order.sort_by_key(|at| faults[*at].1.has_neighbour());
+        order.sort_by_key(|at| faults[*at].1.priority);
         for part in order.chunks(PROBES_MAX) {
             let (states, mut waiting) = (self.probe(plan, faults, part)?, part.to_vec());
             waiting.sort_by_key(|at| (faults[*at].1.rank(), *at));
@@ -350,7 +390,7 @@ impl<'a, S: Subject, R: Results<S::Plan>> Search<'a, S, R> {
         note: &mut impl FnMut(&mut Self, usize, Report),
     ) -> Result<Vec<usize>, SearchError> {
         let mut left = Vec::from_iter(0..faults.len());
-        left.sort_by_key(|at| faults[*at].1.has_neighbour());
+        left.sort_by_key(|at| faults[*at].1.priority);
         let size = faults.len().div_ceil(self.settings.jobs).clamp(1, BRANCHES_MAX);
         let mut sorted = left.clone();
         sorted.chunks_mut(size).for_each(<[usize]>::sort_unstable);

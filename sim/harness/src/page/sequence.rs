@@ -51,6 +51,8 @@ pub(crate) enum Outcome {
     /// Its run passes, but the fault has not begun.
     NotBegun,
     OtherShard,
+    /// It was not tried, since another one between the same two effects stands for it.
+    Represented,
     /// The search has stopped before it.
     Untried,
 }

@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 use crate::machine::NodeNo;
 use crate::plan::step::Step;
 
+/// A shape that comes more often is a poll or a loop.
+pub(crate) const FEW: u64 = 4;
+
 /// A step that a trial has taken. It stands for others of its shape.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Taken {
@@ -30,6 +33,7 @@ pub(crate) struct Taken {
     /// The writes that the message took.
     pub(crate) writes: u32,
     pub(crate) has_response: bool,
+    pub(crate) position: Position,
     /// What a power loss of its machine could take.
     pub(crate) has_unsynced_names: bool,
     pub(crate) has_unsynced_data: bool,
@@ -39,6 +43,21 @@ pub(crate) struct Taken {
     pub(crate) shape_times: u64,
     /// The steps that it stands for.
     pub(crate) times: u64,
+}
+
+/// Where a step stands among the effects of its run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Position {
+    /// A response has that of its request.
+    pub(crate) effect: Effect,
+    /// The number of steps of all machines before it that [end a stretch](Self::ends_stretch).
+    pub(crate) stretch: u64,
+    /// It changes something, or it tells a client what has come of an HTTP request.
+    pub(crate) ends_stretch: bool,
+    /// The number of the transaction that it is part of.
+    pub(crate) transaction: Option<u64>,
+    /// It comes after an effect of the work that it belongs to, and not after the last one.
+    pub(crate) is_between_effects: bool,
 }
 
 /// What carries a step.
@@ -78,6 +97,12 @@ pub enum Effect {
     Expiring,
     /// Anything. That is also the effect of a step whose meaning is unknown.
     Lasting,
+}
+
+impl Effect {
+    pub(crate) fn is_change(self) -> bool {
+        self >= Self::Expiring
+    }
 }
 
 /// A step that is no message.

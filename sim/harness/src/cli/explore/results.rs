@@ -54,6 +54,8 @@ pub(super) struct Results<'a, S> {
     runs: u64,
     /// The faults that have needed no run of their own.
     alike: usize,
+    /// The faults for which another one between the same two effects stands.
+    represented: usize,
     cpu_ms: u64,
     /// The sum of the runs' digests, which is the same in any order.
     digest: u128,
@@ -114,6 +116,14 @@ impl<S: Subject> search::Results<S::Plan> for Results<'_, S> {
         }
     }
 
+    fn add_represented(&mut self, name: &str, sentence: &str, other: &str) {
+        self.represented += 1;
+        if self.arguments.verbose {
+            output::line(&format!("{:<10} {name}: {sentence}", format!("see {other}")));
+        }
+        self.skip(name, sentence, &format!("fault {other} stands for it"));
+    }
+
     fn note_doubt(&mut self, name: &str, sentence: &str, doubt: Doubt) {
         self.skip(name, sentence, &format!("inconclusive: {}", doubt.sentence()));
         self.doubts.entry(doubt).or_default().push(format!("{name}: {sentence}"));
@@ -150,6 +160,7 @@ impl<'a, S: Subject> Results<'a, S> {
             skipped: Vec::new(),
             runs: 0,
             alike: 0,
+            represented: 0,
             cpu_ms: 0,
             digest: 0,
             cases: BTreeMap::new(),
@@ -363,6 +374,13 @@ impl<'a, S: Subject> Results<'a, S> {
         for (doubt, runs) in &self.doubts {
             all.push(format!("no verdict {}", self.listed(doubt.sentence(), runs)));
         }
+        if self.represented > 0 {
+            all.push(format!(
+                "left out   {} at reads or within transactions, each like one that is tried: \
+                 --all-steps tries each",
+                counted(self.represented, "fault")
+            ));
+        }
         all.extend(self.gaps.iter().map(|gap| format!("left out   {}", gap.sentence())));
         all
     }
@@ -451,7 +469,9 @@ fn print_failure(finding: &Finding, report: &Report) {
 
 /// Why a search has tested nothing. With more shards than faults, the other shards do the testing.
 fn untested(Coverage { steps, outcomes, .. }: &Coverage) -> Option<&'static str> {
-    let is_spare = outcomes.iter().all(|outcome| *outcome == Outcome::OtherShard);
+    let is_spare = outcomes
+        .iter()
+        .all(|outcome| matches!(outcome, Outcome::OtherShard | Outcome::Represented));
     if steps.is_empty() && interrupt::has_come() {
         Some("the run without faults has not ended")
     } else if steps.is_empty() {

@@ -21,10 +21,11 @@ use starling_world::tap::Unsynced;
 
 use super::Seen;
 use super::parts::Label;
+use super::positions;
 use crate::machine::Machine;
 use crate::plan::Stage;
 use crate::plan::step::Step;
-use crate::report::steps::{Medium, Repeat, Taken};
+use crate::report::steps::{Effect, FEW, Medium, Position, Repeat, Taken};
 use crate::run::decode::names::masked;
 use crate::text::shorten;
 
@@ -34,8 +35,6 @@ const TEXT_CHARS_MAX: usize = 600;
 const VARIANTS_MAX: usize = 8;
 /// The most operations at one HTTP route. Each has its own variants.
 const OPERATIONS_MAX: usize = 64;
-/// A shape that comes more often is a poll or a loop.
-const FEW: u64 = 4;
 /// A trial ends after 10 s without anything new. A call in the second half of that is a timer's.
 const TIMER_NS: u64 = 5_000_000_000;
 /// So many of a timer's calls of one shape are picked.
@@ -72,6 +71,8 @@ pub(super) struct Entry {
     pub(super) request: Option<usize>,
     /// `None`: the disk has not changed in this trial.
     pub(super) unsynced: Option<Unsynced>,
+    /// Of a message: the number of changes of its server's disk so far.
+    pub(super) server_changes: u64,
 }
 
 struct Row {
@@ -84,6 +85,8 @@ struct Row {
     operation: u64,
     /// The place of its request or its response.
     partner: Option<usize>,
+    /// As in [`Entry`].
+    server_changes: u64,
 }
 
 /// What tells apart the picked steps of one shape.
@@ -106,6 +109,7 @@ impl Entry {
             handler: None,
             request: None,
             unsynced: None,
+            server_changes: 0,
         }
     }
 }
@@ -152,10 +156,16 @@ impl Log {
             }
             Medium::Stream | Medium::Http | Medium::Http2 | Medium::Grpc | Medium::Datagram => None,
         };
-        let mut outline = hash((name, &entry.handler, before));
+        let (mut outline, mut effect) = (hash((name, &entry.handler, before)), entry.label.effect);
         if let Some(request) = entry.request.map(|at| &mut self.rows[at]) {
             (request.partner, request.taken.has_response) = (Some(place), true);
             outline = hash((name, request.outline));
+            // Whatever its words say, a request that has changed its server's disk is no read.
+            let own = &mut request.taken.position.effect;
+            if *own == Effect::Read && request.server_changes != entry.server_changes {
+                *own = Effect::Lasting;
+            }
+            effect = *own;
         }
         let repeat = seen.repeatable.as_ref().map(|request| Repeat {
             node: request.node,
@@ -179,6 +189,13 @@ impl Log {
             fork_ns: starling_world::branch::latest_ns(),
             writes: 1,
             has_response: false,
+            position: Position {
+                effect,
+                stretch: 0,
+                ends_stretch: true,
+                transaction: None,
+                is_between_effects: false,
+            },
             has_unsynced_names: entry.unsynced.is_some_and(|disk| disk.has_names),
             has_unsynced_data: entry.unsynced.is_some_and(|disk| disk.has_data),
             repeat,
@@ -186,7 +203,8 @@ impl Log {
             shape_times: 0,
             times: 0,
         };
-        self.rows.push(Row { taken, outline, mark, operation: 0, partner: entry.request });
+        let Entry { request: partner, server_changes, .. } = entry;
+        self.rows.push(Row { taken, outline, mark, operation: 0, partner, server_changes });
         Some(place)
     }
 
@@ -194,6 +212,9 @@ impl Log {
     pub(super) fn extend(&mut self, place: usize, more: &Label) {
         let (taken, text) = (&mut self.rows[place].taken, &more.text);
         taken.writes += 1;
+        if !taken.step.response {
+            taken.position.effect = taken.position.effect.max(more.effect);
+        }
         taken.text = shorten(&format!("{} {text}", taken.text.trim_end()), TEXT_CHARS_MAX);
     }
 
@@ -215,7 +236,9 @@ impl Log {
         }
         let (mut all, mut places) = (Vec::<Taken>::new(), BTreeMap::new());
         let mut calls = BTreeMap::<(Machine, u64), u64>::new();
-        for (row, shape) in self.rows.iter().zip(shapes).skip(self.after_fault) {
+        let positions = positions::of(&Vec::from_iter(self.rows.iter().map(|row| &row.taken)));
+        let rows = self.rows.iter().zip(shapes).zip(positions);
+        for ((row, shape), position) in rows.skip(self.after_fault) {
             let variant = if row.taken.call.is_some() {
                 let count = calls.entry((row.taken.step.machine, shape)).or_default();
                 if *count < TICKS_MAX || !of_timers.contains(&shape) {
@@ -227,7 +250,8 @@ impl Log {
             };
             let place = *places.entry((shape, variant)).or_insert(all.len());
             if place == all.len() {
-                all.push(Taken { shape, shape_times: times[&shape], ..row.taken.clone() });
+                let shape_times = times[&shape];
+                all.push(Taken { shape, shape_times, position, ..row.taken.clone() });
             }
             all[place].times += 1;
         }

@@ -4,6 +4,7 @@
 
 mod log;
 mod parts;
+mod positions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -352,6 +353,10 @@ impl Steps {
         if self.log.is_some() {
             let handled = self.latest_request(|one| one.has_handler && one.to == machine);
             entry.handler = handled.map(|request| request.name.clone());
+            let server = if entry.is_reply { Some(machine) } else { to };
+            if let Some(Machine::Node(server)) = server {
+                entry.server_changes = tap::disk_changes(cluster.node_machine(server));
+            }
             entry.unsynced = self.has_changed(id).then(|| tap::unsynced(id));
             seen.place = self.log.as_mut()?.add(cluster.stage(), &seen, entry);
         }

@@ -78,7 +78,7 @@ pub(super) fn of(reading: &Reading, bytes: &[u8]) -> Vec<Part> {
         }
     };
     if !is_first {
-        label.text.clear();
+        (label.text, label.effect) = (String::new(), Effect::Read);
     }
     vec![Part { stream: 0, is_first, label, operation: String::new() }]
 }
