@@ -45,6 +45,8 @@ pub struct Extras {
     pub mounts: Vec<Mount>,
     /// Changes what it reads in those files.
     pub rewrite: Option<Rewrite>,
+    /// Changes what it reads in any real file, also in its image.
+    pub amend: Option<Amend>,
     /// What it shares with other machines. Each covers what else is at its target.
     pub shared: Vec<SharedMount>,
     /// Paths below those targets at which it has files of its own again.
@@ -76,6 +78,9 @@ pub struct Extras {
 pub const SIGNALS: &str = "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM \
     STKFLT CHLD CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS";
 
+/// How the name of the event begins that counts a lookup in vain. The name of the host follows.
+pub const UNKNOWN_HOST: &str = "unknown_host:";
+
 /// The commands that let gdb stop in a guest.
 pub const GDB_SCRIPT: &str = include_str!("../guest.gdb");
 
@@ -99,6 +104,10 @@ impl Tap {
 
 /// Gets all mounts and the real path of a file. Returns other bytes for it, or `None` for its own.
 pub type Rewrite = fn(&[Mount], &std::path::Path) -> Option<Vec<u8>>;
+
+/// Gets the guest's path of a file, its length, and what reads it. Returns other bytes for it, or
+/// `None` for its own.
+pub type Amend = fn(&std::path::Path, u64, &dyn Fn() -> Option<Vec<u8>>) -> Option<Vec<u8>>;
 
 /// A real file or folder that a guest can read at a path of its own.
 #[derive(Clone, Debug, PartialEq, Eq)]

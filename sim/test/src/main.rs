@@ -8,6 +8,7 @@
     not(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu")),
     expect(dead_code, reason = "only simulated runs use all of it")
 )]
+mod authority;
 mod file;
 mod location;
 mod one_line;

@@ -68,7 +68,7 @@ impl Gap {
             ),
             Self::Undecoded { client, server, what: Undecoded::Tls } => format!(
                 "the requests from {client} to {server}, since TLS is not decoded: they get no \
-                 http_error and no duplicate_request"
+                 http_error and no duplicate_request. For a third party, use `mocks`"
             ),
             Self::Undecoded { client, server, what: Undecoded::Unknown } => format!(
                 "the meaning of the messages from {client} to {server}, since their protocol is \

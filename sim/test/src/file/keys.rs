@@ -224,6 +224,13 @@ pub(super) const SERVICE: &[Key] = &[
         "With `true` it is a [dependency](faults.md#dependencies), and not under test.",
     ),
     (
+        "mocks",
+        TEXTS,
+        "The hosts of [third parties](third-parties.md) for which it stands in, such as \
+         `api.stripe.com`. It serves plain HTTP, and programs reach it by HTTPS. It is `trusted` \
+         unless that says `false`.",
+    ),
+    (
         "repeatable",
         TEXTS,
         "HTTP requests that it may [get twice](faults.md#requests), such as `POST /orders` or \

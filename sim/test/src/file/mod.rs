@@ -33,6 +33,7 @@ pub(crate) mod test_commands;
 mod tests;
 pub(crate) mod text;
 mod tree;
+mod trust;
 mod upgrade;
 mod variables;
 mod volumes;
@@ -212,6 +213,7 @@ impl File {
                         && one.repeatable == other.repeatable
                         && one.trust == other.trust
                         && one.aliases == other.aliases
+                        && one.mock == other.mock
                         && one.host == other.host
                 });
             if !is_alike || !has_same_faults || other.layout.0 != plain.layout.0 {
@@ -319,6 +321,7 @@ impl Context<'_> {
         if !problems.is_empty() {
             return Err(problems);
         }
+        service::trust_mocks(&mut root);
         self.layout = service::layout(root.need("services")?)?;
         self.root = root.clone();
         sharing::volumes_from(self, &mut root)?;

@@ -12,7 +12,7 @@ use starling_image::Config;
 use super::container::{Container, Images};
 use super::node::Node;
 use super::volumes::{self, APP, Disk, normal};
-use super::{Context, Problem, Read, fixed_paths, lines, locate, text};
+use super::{Context, Problem, Read, fixed_paths, lines, locate, service, text, trust};
 
 /// Programs write their assertions here. Antithesis fixes the name of the file.
 pub(crate) const ASSERTIONS: &str = "/dev/shm/sdk.jsonl";
@@ -54,6 +54,9 @@ impl<'a> Surroundings<'a> {
     pub(super) fn read(context: &'a Context<'a>, node: &Node, image: Option<Images>) -> Read<Self> {
         let mut environment =
             BTreeMap::from(ENVIRONMENT.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        if service::has_mocks(context) {
+            environment.extend(trust::VARIABLES.map(|(name, path)| (name.into(), path.into())));
+        }
         let (mut extras, mut disk, mut missing) = (Extras::default(), Disk::default(), Vec::new());
         let container =
             image.map(|image| Container::read(context, node, image, &mut missing)).transpose()?;
@@ -234,6 +237,8 @@ impl<'a> Surroundings<'a> {
             self.environment.iter().fold(program, |all, (name, value)| all.env(name, value));
         *Extras::of(&mut program) = self.extras.clone();
         Extras::of(&mut program).first_argument = self.container.as_ref().map(|_| name.clone());
+        let program =
+            if service::has_mocks(self.context) { trust::extend(program) } else { program };
         let program = if self.has_garbage { program.garbage_in_torn_appends() } else { program };
         let program = if self.prints_calls { program.print_calls() } else { program };
         let program = self.memory_limit.into_iter().fold(program, Program::memory_limit);

@@ -33,7 +33,8 @@ pub(super) fn cause(text: &str, has_image: bool) -> Option<String> {
     let advice = if has("endswithexitcode0") {
         "If this service is meant to end, give it `one_shot: true`. If it has tests, `script: true`."
     } else if has_image && has("resolv badaddress eaiagain enotfound nosuchhost") {
-        "A simulation has no internet. Download what the service needs when its image is built."
+        "A simulation has no internet. Download what the service needs when its image is built, and \
+         give third parties `mocks`."
     } else if has_image {
         return None;
     } else if has("readonly") {
@@ -49,6 +50,15 @@ pub(super) fn cause(text: &str, has_image: bool) -> Option<String> {
         return None;
     };
     Some(advice.to_owned())
+}
+
+/// What to do about a name that a program has looked up in vain.
+pub(super) fn unknown_host(host: &str) -> String {
+    let advice = match host.contains('.') {
+        true => format!("If it is a third party, add a service with `mocks: [{host}]`"),
+        false => "No service has this name".to_owned(),
+    };
+    format!("a program has looked up {host} in vain. {advice}")
 }
 
 /// What the file may have forgotten.

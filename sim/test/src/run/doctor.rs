@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use starling_events::world;
+use starling_guest::internal::UNKNOWN_HOST;
 use starling_harness::page::{Story, Told};
 use starling_harness::plan::Plan as _;
 use starling_harness::report::{Report, Verdict};
@@ -26,8 +27,9 @@ const OUTPUT_LINES: usize = 10;
 /// Returns the exit code: 0 if nothing is in the way, else 1.
 pub(crate) fn doctor(file: &'static File, path: &Path, name: &str, limit: Duration) -> u8 {
     super::confinement::arrange(file, false);
+    let (idle, unknown_hosts) = Default::default();
     let mut doctor =
-        Doctor { file, path, idle: BTreeSet::new(), failures: 0, limit, longest: Duration::ZERO };
+        Doctor { file, path, idle, unknown_hosts, failures: 0, limit, longest: Duration::ZERO };
     doctor.services();
     if let Some(workload) = &file.workload {
         // With one client, no race hides what is wrong with the file.
@@ -63,6 +65,9 @@ pub(crate) fn doctor(file: &'static File, path: &Path, name: &str, limit: Durati
     }
     doctor.test_commands();
     super::check_host();
+    for host in &doctor.unknown_hosts {
+        output::line(&format!("note       {}", advice::unknown_host(host)));
+    }
     advice::notes(file).for_each(|note| output::line(&format!("note       {note}")));
     if doctor.failures == 0
         && let Some(cost) = advice::cost(file, doctor.longest, limit)
@@ -82,6 +87,8 @@ struct Doctor<'a> {
     path: &'a Path,
     /// The places of the services that cannot run.
     idle: BTreeSet<usize>,
+    /// The names that some program has looked up in vain.
+    unknown_hosts: BTreeSet<String>,
     failures: usize,
     /// The real time that a run may take, and the most that one has taken.
     limit: Duration,
@@ -218,6 +225,8 @@ impl Doctor<'_> {
         let (first, mut summary) = (run(1), Summary::default());
         self.longest = self.longest.max(started.elapsed());
         summary.add("1", &first.report);
+        let hosts = first.report.events.keys().filter_map(|name| name.strip_prefix(UNKNOWN_HOST));
+        self.unknown_hosts.extend(hosts.map(str::to_owned));
         let untested = || sim.untested(&summary).map(|text| Finding { service: None, text });
         let findings = match first.report.verdict {
             Verdict::Ok => Vec::from_iter(

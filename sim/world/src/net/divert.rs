@@ -6,6 +6,9 @@
 //!
 //! The program sees the server's address, and the server sees that of the program's machine. All
 //! sockets belong to that machine, but the harness serves them, also while the machine is paused.
+//!
+//! The harness can also be the [front](add_front) of a port, for the connections of all machines.
+//! What it opens in their place is then diverted like any other connection of their programs.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
@@ -16,7 +19,7 @@ use std::task::Poll;
 use super::address::{errno, os_error};
 use super::connection::{ConnId, Connection, Ends, Outgoing, State};
 use super::direction::ConnectionId;
-use super::stream::TcpStream;
+use super::stream::{TcpStream, WriteHalf};
 use super::time_wait::Hold;
 use super::tuning::Tuning;
 use crate::process::{MachineId, ProcessId};
@@ -44,10 +47,18 @@ pub struct Diverted {
 pub(crate) struct Diversions {
     marked: BTreeMap<MachineId, Mark>,
     with_loopback: BTreeSet<MachineId>,
-    queue: VecDeque<Diverted>,
-    waiters: Waiters,
+    fronts: BTreeMap<(MachineId, u16), Mark>,
+    /// The connections of marked sockets, and those to fronts.
+    of_marks: Queue,
+    of_fronts: Queue,
     /// See [`stale_writes`].
     pub(super) stale_writes: u64,
+}
+
+#[derive(Default)]
+struct Queue {
+    waiting: VecDeque<Diverted>,
+    waiters: Waiters,
 }
 
 /// Marks all later connections of `machine`, or with `None` only those of marked sockets.
@@ -68,12 +79,26 @@ pub fn stale_writes() -> u64 {
     world::with(|w| w.net.diversions.stale_writes)
 }
 
+/// Hands all connections to this `port` of `machine` to [`next_at_front`], with `mark`.
+pub fn add_front(machine: MachineId, port: u16, mark: Mark) {
+    world::with(|w| w.net.diversions.fronts.insert((machine, port), mark));
+}
+
 /// Waits for the next marked connection.
 pub async fn next() -> Diverted {
+    next_in(|all| &mut all.of_marks).await
+}
+
+/// Waits for the next connection to a front.
+pub async fn next_at_front() -> Diverted {
+    next_in(|all| &mut all.of_fronts).await
+}
+
+async fn next_in(pick: fn(&mut Diversions) -> &mut Queue) -> Diverted {
     poll_fn(|cx| {
         world::with(|w| {
-            let Diversions { queue, waiters, .. } = &mut w.net.diversions;
-            let Some(diverted) = queue.pop_front() else {
+            let Queue { waiting, waiters } = pick(&mut w.net.diversions);
+            let Some(diverted) = waiting.pop_front() else {
                 waiters.add(cx);
                 return Poll::Pending;
             };
@@ -100,6 +125,28 @@ impl Diverted {
         })?;
         poll_fn(|cx| end.poll_connected(cx)).await?;
         Ok(TcpStream { end })
+    }
+
+    /// Opens a connection to another `port` of the target, as the program would.
+    ///
+    /// # Errors
+    /// Those of [`connect`](Self::connect).
+    pub async fn connect_to(&self, port: u16) -> io::Result<TcpStream> {
+        let end = world::with(|w| match w.is_alive(self.owner) {
+            true => w.open(self.owner, SocketAddr::new(self.target.ip(), port), None, self.tuning),
+            false => Err(os_error(errno::ENETUNREACH)),
+        })?;
+        poll_fn(|cx| end.poll_connected(cx)).await?;
+        Ok(TcpStream { end })
+    }
+
+    /// Gives `stream` the options that the program's socket has by now, such as its keepalive.
+    pub fn pass_options(&self, stream: &WriteHalf<'_>) {
+        world::with(|w| {
+            if let Some(tuning) = w.net.connections.get(self.id).map(|own| own.tuning) {
+                w.tune(stream.end.id, tuning);
+            }
+        });
     }
 
     /// Completes the program's connection, and returns its other end. A read there gets at most one
@@ -143,17 +190,22 @@ impl Diverted {
 }
 
 impl World {
-    /// Queues the new end `id` for the harness, if it is marked. True if it is.
+    /// Queues the new end `id` for the harness, if it is marked or leads to a front. True if so.
     pub(super) fn divert(&mut self, id: ConnId, owner: ProcessId, tuning: Tuning) -> bool {
-        let Diversions { marked, with_loopback, queue, waiters, .. } = &mut self.net.diversions;
-        let mark = tuning.mark.or(marked.get(&owner.machine).copied());
-        let (Some(mark), Some(c)) = (mark, self.net.connections.get_mut(id)) else { return false };
-        if c.here == c.there && !with_loopback.contains(&c.here) {
-            return false;
-        }
+        let Diversions { marked, with_loopback, fronts, of_marks, of_fronts, .. } =
+            &mut self.net.diversions;
+        let Some(c) = self.net.connections.get_mut(id) else { return false };
+        let own = tuning.mark.or(marked.get(&owner.machine).copied());
+        let (mark, queue) = match (fronts.get(&(c.there, c.remote.port())), own) {
+            (Some(mark), _) => (*mark, of_fronts),
+            (None, Some(mark)) if c.here != c.there || with_loopback.contains(&c.here) => {
+                (mark, of_marks)
+            }
+            (None, Some(_) | None) => return false,
+        };
         c.there = c.here;
-        queue.push_back(Diverted { mark, target: c.remote, owner, id, tuning });
-        waiters.wake(&mut self.wake);
+        queue.waiting.push_back(Diverted { mark, target: c.remote, owner, id, tuning });
+        queue.waiters.wake(&mut self.wake);
         true
     }
 }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use starling_events::world as events;
 
 use super::kernel::{InFlight, NetEvent, Packet};
+use crate::machine::Machine;
 use crate::process::MachineId;
 use crate::world::{self, Scheduled, World};
 
@@ -74,6 +75,13 @@ pub fn move_to(machine: MachineId, ip: IpAddr) {
     });
 }
 
+/// True if `alias` has a star in place of the first labels of `name`, as `*.example.com` has.
+#[doc(hidden)]
+pub fn covers(alias: &str, name: &str) -> bool {
+    let end = alias.strip_prefix('*');
+    end.is_some_and(|end| name.len() > end.len() && name.to_ascii_lowercase().ends_with(end))
+}
+
 /// The address that this machine has now.
 pub fn own_address() -> IpAddr {
     world::with(|w| w.machine(w.current().machine).ip)
@@ -117,9 +125,14 @@ impl World {
     /// The addresses that a lookup of `name` returns on this machine.
     pub(super) fn records(&mut self, name: &str) -> Vec<IpAddr> {
         let (here, mut found) = (self.current().machine, Vec::new());
+        let has_name = |machine: &Machine| {
+            machine.name == name || machine.aliases.iter().any(|alias| alias == name)
+        };
+        let is_exact = self.machines.iter().any(has_name);
         for id in (1..self.machines.len() as u32).map(MachineId) {
             let machine = self.machine(id);
-            if machine.name != name && !machine.aliases.iter().any(|alias| alias == name) {
+            let is_covered = !is_exact && machine.aliases.iter().any(|alias| covers(alias, name));
+            if !has_name(machine) && !is_covered {
                 continue;
             }
             if machine.naming.has_ipv6_record {

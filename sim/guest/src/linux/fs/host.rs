@@ -24,7 +24,7 @@ use super::access::Access;
 use super::paths::{self, At, Found, Node};
 use super::{proc, root, status};
 use crate::host_files;
-use crate::internal::{Mount, Rewrite};
+use crate::internal::{Amend, Mount, Rewrite};
 use crate::linux::memory::shared::{self, HostFile};
 use crate::linux::task::process::Process;
 use crate::linux::{Result, give_up, require};
@@ -47,6 +47,7 @@ pub(crate) struct Roots {
     given: Vec<PathBuf>,
     mounts: Vec<Mount>,
     rewrite: Option<Rewrite>,
+    amend: Option<Amend>,
     nodes: Cache<Option<Node>>,
 }
 
@@ -122,6 +123,7 @@ impl Roots {
             given: program.host_paths.iter().map(|path| normal(path)).collect(),
             mounts: extras.mounts.clone(),
             rewrite: extras.rewrite,
+            amend: extras.amend,
             nodes: Cache::default(),
         }
     }
@@ -139,8 +141,10 @@ impl Roots {
 
     /// What a guest reads at `path`, if that differs from the bytes of the `real` file.
     fn relocated(&self, path: &Path, real: &Path) -> Option<Vec<u8>> {
-        let rewrite = self.rewrite.filter(|_| path != real)?;
-        fence::lifted(|| rewrite(&self.mounts, real))
+        let read = || fence::lifted(|| host_files::read(real).ok());
+        let amended = self.amend.and_then(|amend| amend(path, facts(real).real?.len, &read));
+        let rewrite = self.rewrite.filter(|_| path != real);
+        amended.or_else(|| fence::lifted(|| rewrite?(&self.mounts, real)))
     }
 
     /// The real path of a guest's `path`, if it may read that.

@@ -99,11 +99,21 @@ pub(super) fn adopt(
     let path = origin(folder, |own| (!own.adopted.contains(&*key)).then(|| own.path.join(name)))?;
     let is_replaced =
         !folder.is_shared() && OF_THE_ENGINE.iter().any(|known| path.as_os_str() == *known);
-    let entry = match is_replaced.then(|| builtin::find(process, &path)).flatten() {
+    let mut entry = match is_replaced.then(|| builtin::find(process, &path)).flatten() {
         Some(Node::Text(bytes)) => TreeEntry::new(Body::Bytes((*bytes).into()), 0o644, [0; 2]),
         Some(Node::Link(text)) => TreeEntry::new(Body::Link(text), 0o777, [0; 2]),
         _ => fence::lifted(|| tree.entry(&path))?,
     };
+    if let (Some(amend), Body::Real(real, len)) = (process.program.extras.amend, &entry.body) {
+        let read = || {
+            let mut bytes = vec![0; *len as usize];
+            host::open_as(&path, real).ok()?.read_exact(&mut bytes).ok()?;
+            Some(bytes)
+        };
+        if let Some(bytes) = amend(&path, *len, &read) {
+            entry.body = Body::Bytes(bytes.into());
+        }
+    }
     let new = attributes(path, &entry);
     let adopt = |disk: &mut Disk| {
         let number = disk.adopt(folder.number, &key, entry.body == Body::Folder)?;

@@ -1,8 +1,14 @@
 //! The name server of `/etc/resolv.conf`. It runs on each machine, so no fault of links touches it.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use starling_world::net::names::covers;
 use starling_world::system;
+
+use crate::internal::UNKNOWN_HOST;
+use crate::linux::task::refusals::intern;
 
 pub(crate) const ADDRESS: SocketAddr =
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(127, 0, 0, 11)), 53);
@@ -25,9 +31,16 @@ pub(super) fn respond(query: &[u8], is_down: bool) -> Option<Vec<u8>> {
     let (name, kind) = (labels.join(&b'.'), rest.split_off(..4)?);
     let mut hosts = system::hosts();
     hosts.push((Ipv4Addr::LOCALHOST.into(), vec!["localhost".to_owned()]));
+    let name = String::from_utf8_lossy(&name).to_ascii_lowercase();
+    let is_exact = |names: &[String]| names.iter().any(|known| known.eq_ignore_ascii_case(&name));
+    let has_exact = hosts.iter().any(|(_, names)| is_exact(names));
     hosts.retain(|(_, names)| {
-        !is_down && names.iter().any(|known| known.as_bytes().eq_ignore_ascii_case(&name))
+        !is_down
+            && if has_exact { is_exact(names) } else { names.iter().any(|one| covers(one, &name)) }
     });
+    if hosts.is_empty() && !is_down && kind.starts_with(&TYPE_A) {
+        note_unknown(name);
+    }
     let mut response = query[..query.len() - rest.len()].to_vec();
     let code = if is_down {
         SERVER_FAILURE
@@ -58,4 +71,20 @@ pub(super) fn respond(query: &[u8], is_down: bool) -> Option<Vec<u8>> {
         }
     }
     Some(response)
+}
+
+/// Counts the first lookups of a run that find nothing, outside of its trace.
+fn note_unknown(name: String) {
+    const NAMES_MAX: usize = 32;
+    thread_local!(static NAMES: RefCell<BTreeSet<String>> = RefCell::default());
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+    NAMES.with_borrow_mut(|names| {
+        // A resolver tries the name again with the domain of its own machine behind it.
+        let is_known =
+            names.iter().any(|known| format!("{name}.").starts_with(&format!("{known}.")));
+        if is_plain && !is_known && names.len() < NAMES_MAX {
+            system::count(intern(format!("{UNKNOWN_HOST}{name}")));
+            names.insert(name);
+        }
+    });
 }

@@ -9,8 +9,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+#[cfg(madsim)]
+use starling_world::net::divert::Diverted;
+
 use super::job::Attempt;
 use crate::dice::Die;
+#[cfg(madsim)]
+use crate::run::BoxFuture;
 
 /// The most machines of one role, or clients.
 const COUNT_MAX: usize = 1_000;
@@ -94,6 +99,14 @@ type Preparation =
 /// Gets the index of a machine. The error says why it does not count as up.
 type Uptime = Arc<dyn Fn(usize) -> Result<(), String> + Send + Sync>;
 
+/// A port of a role whose connections the harness serves, and what serves each.
+#[cfg(madsim)]
+#[derive(Clone)]
+pub(crate) struct Front {
+    pub(crate) port: u16,
+    pub(crate) serve: Arc<dyn Fn(Diverted) -> BoxFuture<'static, ()> + Send + Sync>,
+}
+
 /// Machines that run the same program.
 #[derive(Clone)]
 pub struct Role {
@@ -108,6 +121,8 @@ pub struct Role {
     pub(crate) spares_first_start: bool,
     pub(crate) disk: Option<FileSystem>,
     pub(crate) aliases: Vec<String>,
+    #[cfg(madsim)]
+    pub(crate) fronts: Vec<Front>,
     pub(crate) has_folder: bool,
     pub(crate) failing_max: Option<usize>,
     pub(crate) stop_within: Duration,
@@ -143,6 +158,8 @@ impl Role {
             spares_first_start: false,
             disk: None,
             aliases: Vec::new(),
+            #[cfg(madsim)]
+            fronts: Vec::new(),
             has_folder: true,
             failing_max: None,
             stop_within: Duration::from_secs(30),
@@ -271,6 +288,19 @@ impl Role {
     #[doc(hidden)]
     pub fn aliases(&mut self, names: &[String]) -> &mut Self {
         self.aliases = names.into();
+        self
+    }
+
+    /// Lets `serve` take each connection to this `port` of its machines, as a proxy beside the
+    /// program that opens it. It runs in the harness.
+    #[cfg(madsim)]
+    #[doc(hidden)]
+    pub fn front<F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        port: u16,
+        serve: impl Fn(Diverted) -> F + Send + Sync + 'static,
+    ) -> &mut Self {
+        self.fronts.push(Front { port, serve: Arc::new(move |route| Box::pin(serve(route))) });
         self
     }
 

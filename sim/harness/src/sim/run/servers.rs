@@ -6,9 +6,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use starling_world::net::TcpStream;
+use starling_world::net::divert::{self, Mark};
 use starling_world::process::MachineId;
 use starling_world::time::Instant;
-use starling_world::{fs, machine, signal, time};
+use starling_world::{fs, machine, signal, task, time};
 
 use super::Shared;
 use crate::machine::NodeNo;
@@ -29,6 +30,26 @@ pub(super) fn equip(shared: &Shared, cluster: &Cluster) {
         planned.disk.inspect(|kind| format(cluster.node_machine(node), *kind));
     }
     shared.start.iter().for_each(|start| start.install(cluster));
+    serve_fronts(shared, cluster);
+}
+
+/// Each task changes the schedule, so a run without fronts gets none.
+fn serve_fronts(shared: &Shared, cluster: &Cluster) {
+    let mut fronts = Vec::new();
+    for node in cluster.stage().node_numbers() {
+        for front in &shared.role(node).fronts {
+            divert::add_front(cluster.node_machine(node), front.port, Mark(fronts.len()));
+            fronts.push(front.clone());
+        }
+    }
+    if !fronts.is_empty() {
+        task::spawn(async move {
+            loop {
+                let route = divert::next_at_front().await;
+                task::spawn((fronts[route.mark.0].serve)(route));
+            }
+        });
+    }
 }
 
 impl Servers for Shared {

@@ -45,7 +45,7 @@ pub(in crate::file) fn connect(
             )));
         }
     }
-    Ok(())
+    super::mocks::connect(services, nodes)
 }
 
 fn refuse_circles(services: &[Service], nodes: &[(Node, Node)]) -> Read<()> {

@@ -3,6 +3,7 @@
 mod hooks;
 mod layout;
 mod links;
+mod mocks;
 mod policy;
 
 use std::collections::BTreeMap;
@@ -23,6 +24,8 @@ pub(crate) use hooks::Hook;
 use hooks::Scope;
 pub(super) use layout::{counts, failing_max, layout, unknown};
 pub(super) use links::connect;
+pub(crate) use mocks::Mock;
+pub(super) use mocks::{has_mocks, trust_mocks};
 pub(crate) use policy::{Restart, Trust};
 
 /// The default of `stop_grace_period`.
@@ -34,6 +37,8 @@ pub(crate) struct Service {
     pub(crate) replicas: Vec<Replica>,
     /// More names in DNS.
     pub(crate) aliases: Vec<String>,
+    /// `None`: it stands in for no third party.
+    pub(crate) mock: Option<Mock>,
     pub(crate) has_image: bool,
     /// The ports that the file or the image names.
     pub(crate) ports: Vec<u16>,
@@ -200,6 +205,7 @@ fn version(
         runs_once: node.is_on("one_shot")?,
         start_period,
         aliases: Vec::new(),
+        mock: None,
         failing_max: node.optional("max_failing", failing_max)?,
         has_zero_downtime: node.is_on("zero_downtime")?,
         grace,

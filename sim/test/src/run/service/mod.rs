@@ -1,6 +1,7 @@
 //! Gives the harness a role for each service.
 
 mod exec;
+mod front;
 mod hooks;
 mod obstacle;
 mod process;
@@ -52,6 +53,11 @@ fn add(sim: &mut Sim, file: &'static File, place: usize) {
         .aliases(&service.aliases)
         .ready_when(move |index| probe(place, index));
     deploy::describe(role, file, place);
+    if let Some(mock) = &service.mock {
+        for own in &mock.fronts {
+            role.front(own.port, |route| front::serve(route, mock, own.has_tls));
+        }
+    }
     for pattern in &service.repeatable {
         role.repeatable(pattern);
     }
