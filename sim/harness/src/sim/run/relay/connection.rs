@@ -133,7 +133,7 @@ impl Connection {
 
     /// Each side is read only when the other has taken its last bytes, which bounds the buffers.
     async fn next_event(&mut self) -> Event {
-        let ticks = self.has_test_ended || self.awaits_response();
+        let ticks = self.has_test_ended || self.awaits_response() || self.may_await_greeting();
         let reads_test = self.to_server.is_empty() && !self.has_test_ended;
         let reads_server = self.to_test.is_empty() && self.server_end.is_none();
         let Self { test, server, to_test, to_server, .. } = self;
@@ -271,7 +271,10 @@ impl Connection {
 
     async fn check_time(&mut self) {
         let now_ns = starling_world::now();
-        if !self.awaits_response() {
+        if self.may_await_greeting() && !self.relay.is_in_outage() {
+            self.server = self.entry.route.connect().await.ok();
+            return;
+        } else if !self.awaits_response() {
             return;
         } else if !self.may_resend() {
             if self.response_ns.is_some_and(|ns| now_ns - ns >= WAIT_NS) {
@@ -370,6 +373,12 @@ impl Connection {
     /// True if the test has seen nothing of an HTTP response yet.
     fn awaits_response(&self) -> bool {
         self.passed == 0 && self.server_end.is_none() && self.entry.exchange().response.is_partial()
+    }
+
+    /// True if the server has gone before anything was said. In a protocol such as MySQL it speaks
+    /// first, so no request of the test would open another connection.
+    fn may_await_greeting(&self) -> bool {
+        self.server.is_none() && self.server_end.is_none() && self.entry.exchange().is_opening()
     }
 
     /// An endless stream is not resent, since its test would be held for ever.
