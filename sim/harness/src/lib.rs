@@ -119,7 +119,7 @@ pub mod internal {
     #[cfg(madsim)]
     pub use crate::run::decode::{Detector, Frame, FrameKind, Heading, Next, Protocol, frames_of};
     #[cfg(madsim)]
-    pub use crate::run::trial::only_fault;
+    pub use crate::run::trial::{only_fault, pause_faults};
     pub use crate::sim::describe::clients::explain;
     pub use crate::sim::describe::control::{Command, with_causes};
     pub use crate::sim::describe::job::Job;

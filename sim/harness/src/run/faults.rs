@@ -10,6 +10,7 @@ mod links;
 mod messages;
 mod middleboxes;
 mod names;
+mod quiet;
 mod record;
 mod schedule;
 mod script;
@@ -67,6 +68,8 @@ pub struct Faults {
     end_probe: OnceLock<EndProbe>,
     pub(super) cluster: Arc<Cluster>,
     state: Mutex<State>,
+    /// Wakes the faults under way when a [quiet period](Self::pause) begins.
+    quiet_begins: tokio::sync::Notify,
 }
 
 #[derive(Default)]
@@ -86,6 +89,7 @@ struct State {
     begun: BTreeSet<usize>,
     /// Those of the faults that the overseer or a branch has left out.
     refused: BTreeSet<usize>,
+    quiet: quiet::Quiet,
     record: record::Record,
     scripted: scripted::Scripted,
     /// The steps at which aimed faults began, in words, by the ids of the faults.
@@ -112,10 +116,8 @@ impl Injection {
             let is_outage = place >= self.faults.course().first_outage;
             if state.over && !is_outage || state.refused.contains(&place) {
                 return;
-            } else if self
-                .faults
-                .overseer(place)
-                .is_some_and(|(one, what)| !one.admits(place, what))
+            } else if !is_outage && state.quiet.leaves_out(place)
+                || self.faults.overseer(place).is_some_and(|(one, what)| !one.admits(place, what))
             {
                 state.refused.insert(place);
                 return;
@@ -183,6 +185,7 @@ impl Faults {
             end_probe: OnceLock::new(),
             cluster: Arc::clone(cluster),
             state: Mutex::default(),
+            quiet_begins: tokio::sync::Notify::new(),
         })
     }
 
@@ -254,6 +257,7 @@ impl Faults {
                     continue;
                 }
                 _ if !self.has_target(place) => "no_target",
+                _ if state.quiet.has_left_out(place) => "quiet_period",
                 _ if state.refused.contains(&place) => "max_failing",
                 // The run failed before its time for faults was over.
                 _ if !state.over => continue,

@@ -40,6 +40,13 @@ pub fn only_fault() -> Option<FaultKind> {
     FAULTS.with_borrow(Weak::upgrade)?.only_begun()
 }
 
+/// Gives the run on this thread a [quiet period](Faults::pause).
+pub fn pause_faults(length: Duration) {
+    if let Some(faults) = FAULTS.with_borrow(Weak::upgrade) {
+        faults.pause(length);
+    }
+}
+
 /// Waits until the clients have finished.
 pub(super) async fn until_idle(workload: &mut impl Workload) {
     while !workload.is_idle() {

@@ -11,6 +11,7 @@ use starling_guest::internal::{Body, Extras, Root, Tree as _, TreeEntry};
 use starling_image::Image;
 
 use super::node::Node;
+use super::test_commands::{self, STOP_FAULTS};
 use super::tree::{Contents, Files, Mounted};
 use super::volumes::{self, Volume, normal};
 use super::{Context, Problem, Read, locate, text};
@@ -115,6 +116,12 @@ impl Container {
                 writable(volumes::guest_path(path, &working, path.text())?, Contents::Given(entry));
             mount(context, &mut files, one).map_err(|why| path.problem(why))?;
         }
+        let mut defaults = vec![("HOME", &*user.home), ("PATH", locate::SYSTEM)];
+        if let Some(program) = test_commands::stop_faults(context, &files) {
+            let (target, contents) = (STOP_FAULTS.into(), Contents::Given(program));
+            files.mounts.push(Mounted { target, contents, is_read_only: true });
+            defaults.push(("ANTITHESIS_STOP_FAULTS", STOP_FAULTS));
+        }
         let working = files.resolve(&working);
         files.folders.push(working.clone());
         files.user = user.ids;
@@ -127,8 +134,9 @@ impl Container {
             .iter()
             .filter(|one| !one.is_read_only && !matches!(one.contents, Contents::Image));
         (root.version, root.volumes) = (version, volumes.map(|one| one.target.clone()).collect());
-        let defaults = [("HOME", &*user.home), ("PATH", locate::SYSTEM)].into_iter();
-        let all = defaults.chain(config.environment.iter().filter_map(|line| line.split_once('=')));
+        let all = defaults
+            .into_iter()
+            .chain(config.environment.iter().filter_map(|line| line.split_once('=')));
         Ok(Self {
             files,
             root,

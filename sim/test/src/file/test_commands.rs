@@ -5,16 +5,21 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use starling_guest::Program;
+use starling_guest::internal::{Body, Tree as _, TreeEntry};
 
 use super::node::Node;
 use super::program::Surroundings;
 use super::runner::Caller;
 use super::service::Service;
 use super::shape::choices;
+use super::tree::Files;
 use super::{Context, Read, text};
 
 /// Each folder here is a template.
 const FOLDER: &str = "/opt/antithesis/test/v1";
+
+/// The program that `ANTITHESIS_STOP_FAULTS` names.
+pub(super) const STOP_FAULTS: &str = "/etc/starling-stop-faults";
 
 const PREFIXES: [(&str, Kind); 7] = [
     ("first_", Kind::First),
@@ -74,6 +79,14 @@ impl Template {
 
 fn is_off(context: &Context<'_>) -> bool {
     context.root.get("antithesis").is_some_and(|key| key.flag() == Ok(false))
+}
+
+/// The program at [`STOP_FAULTS`], if a container with these `files` has commands and a shell.
+pub(super) fn stop_faults(context: &Context<'_>, files: &Files) -> Option<TreeEntry> {
+    let has = |path: &str| files.entry(&files.resolve(path.as_ref())).is_some();
+    let script = || Body::Bytes(include_bytes!("stop-faults.sh")[..].into());
+    (!is_off(context) && has(FOLDER) && has("/bin/sh"))
+        .then(|| TreeEntry::new(script(), 0o755, [0; 2]))
 }
 
 /// The programs of the commands that the service at `node` has.

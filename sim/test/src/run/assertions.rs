@@ -3,11 +3,12 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde_json::Value;
 use starling_guest::Program;
 use starling_guest::internal::{Extras, Tap};
-use starling_harness::internal::{Demand, Stated};
+use starling_harness::internal::{Demand, Stated, pause_faults};
 use starling_world::{event, machine, process, system};
 
 use crate::file::program::ASSERTIONS;
@@ -64,6 +65,9 @@ fn receive(line: Vec<u8>) {
     if may_be_setup && messages(&line).is_ok_and(|all| all.iter().any(is_setup)) {
         super::setup::complete();
     }
+    if let Some(length) = quiet_period(&line) {
+        pause_faults(length);
+    }
     match parse(&line) {
         Ok(stated) => stated.into_iter().for_each(state_once),
         Err(why) => fail(&format!(
@@ -71,6 +75,14 @@ fn receive(line: Vec<u8>) {
             shown(&String::from_utf8_lossy(&line))
         )),
     }
+}
+
+/// The time without faults that the program of `ANTITHESIS_STOP_FAULTS` asks for with `line`.
+fn quiet_period(line: &[u8]) -> Option<Duration> {
+    const KEY: &str = "starling_stop_faults";
+    memchr::memmem::find(line, KEY.as_bytes())?;
+    let seconds = messages(line).ok()?.first()?[KEY].as_str()?.parse().ok()?;
+    Some(Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX))
 }
 
 fn fail(what: &str) -> ! {

@@ -210,10 +210,16 @@ impl Injection {
         if lock(&self.faults.state).refused.contains(&place) {
             return;
         }
-        match self.faults.overseer(place).and_then(|(one, what)| one.take_over(what)) {
-            Some(done) => done.await.ok(),
-            None => time::timeout(over, self.play(place)).await.ok(),
-        };
+        if let Some(done) = self.faults.overseer(place).and_then(|(one, what)| one.take_over(what))
+        {
+            done.await.ok();
+        } else {
+            tokio::select! {
+                biased;
+                _ = time::timeout(over, self.play(place)) => {}
+                () = self.faults.until_quiet(place) => {}
+            }
+        }
         self.end(place);
     }
 }

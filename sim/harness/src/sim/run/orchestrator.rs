@@ -228,7 +228,8 @@ impl Orchestrator {
         if self.shared.role(node).has_zero_downtime {
             self.until_next_call().await;
         }
-        while !self.limits.allow(&self.state().failing(), &[node]) {
+        let is_quiet = || lock(&self.cluster.faults).upgrade().is_some_and(|all| all.is_quiet());
+        while !self.limits.allow(&self.state().failing(), &[node]) || is_quiet() {
             time::sleep(LOOK).await;
         }
         let name = self.cluster.stage().machine_name(node.0);
