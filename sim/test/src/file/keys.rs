@@ -171,9 +171,9 @@ pub(super) const SERVICE: &[Key] = &[
     ),
     (
         "pre_start",
-        HOOKS,
+        Either(&[Text, List(&Either(&[Text, List(&Text), Keys(&[HOOK, INIT_CONTAINER])]))]),
         "Commands that prepare each replica's new disk, such as `initdb`. No fault hits them, \
-         and what they write is durable.",
+         and what they write is durable. In a Compose file they [run once](compose.md#hooks).",
     ),
     (
         "post_ready",
@@ -524,6 +524,9 @@ const HOOK: &[Key] = &[
     ("privileged", Text, "Has no effect."),
     ("per_replica", Text, "With `true` it runs on each replica, and with `false` on the first."),
 ];
+
+const INIT_CONTAINER: &[Key] =
+    &[("image", Text, "It runs in a container of this image, with the volumes of its service.")];
 
 const READY: &[Key] = &[
     ("port", Text, "A TCP port that must accept connections."),

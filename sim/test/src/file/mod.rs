@@ -311,6 +311,7 @@ impl Context<'_> {
         let mut root = compose::load(self, paths)?;
         self.builds = images::builds(&root);
         compose::select::apply(self, &mut root)?;
+        compose::init_containers::apply(&mut root)?;
         compose::dialect::apply(self, &mut root)?;
         let unused = Vec::from_iter(compose::unused::remove(&mut root)?).join(", ");
         if !unused.is_empty() {

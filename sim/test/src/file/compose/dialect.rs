@@ -44,7 +44,8 @@ fn rewrite(context: &Context<'_>, node: &mut Node) -> Read<()> {
                 *value = value.with_text("1h")
             }
             ("healthcheck", _) => rewrite(context, value)?,
-            ("post_start" | "pre_stop", _) => {
+            ("pre_start", _) if !value.is_for_compose() => {}
+            ("pre_start" | "post_start" | "pre_stop", _) => {
                 if let Value::List(hooks) = &mut value.value {
                     hooks.iter_mut().try_for_each(|hook| rewrite(context, hook))?;
                 }

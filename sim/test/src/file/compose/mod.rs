@@ -1,6 +1,7 @@
 //! Makes one tree of several files, as Compose does: `include`, `extends` and overrides.
 
 pub(super) mod dialect;
+pub(super) mod init_containers;
 pub(super) mod merge;
 pub(super) mod scripts;
 pub(super) mod select;

@@ -20,6 +20,14 @@ pub(super) enum Scope {
     EachReplica,
 }
 
+/// Where a `pre_start` runs. In a Compose file that is once, and all replicas wait for it.
+pub(super) fn scope_of_pre_start(service: &Node) -> Scope {
+    match service.get("pre_start").is_some_and(Node::is_for_compose) {
+        true => Scope::FirstReplica,
+        false => Scope::EachReplica,
+    }
+}
+
 /// The `items` that run on the replica at `index`.
 pub(super) fn read(
     around: &mut Surroundings<'_>,

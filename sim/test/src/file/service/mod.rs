@@ -54,6 +54,8 @@ pub(crate) struct Service {
     /// It runs to its end, once.
     pub(crate) runs_once: bool,
     pub(crate) has_pre_start: bool,
+    /// Its other replicas start only after the `pre_start` of the first one.
+    pub(crate) awaits_pre_start: bool,
     /// It has a `post_start` or a `pre_stop`.
     pub(crate) has_lifecycle_hooks: bool,
     /// It mounts a volume that other machines mount too.
@@ -185,6 +187,7 @@ fn version(
         replicas,
         needs: links::needs(&context.layout, node)?,
         has_pre_start: !node.items_of("pre_start").is_empty(),
+        awaits_pre_start: hooks::scope_of_pre_start(node) == Scope::FirstReplica,
         has_lifecycle_hooks: ["post_start", "pre_stop"].iter().any(|key| node.get(key).is_some()),
         has_shared_volume,
         host: None,
@@ -230,7 +233,7 @@ fn replica(
     let hooks = |around: &mut Surroundings<'_>, key, scope| {
         hooks::read(around, node.items_of(key), place.1, scope)
     };
-    let pre_start = hooks(around, "pre_start", Scope::EachReplica)?;
+    let pre_start = hooks(around, "pre_start", hooks::scope_of_pre_start(node))?;
     let mut program = around.service(node)?;
     program = around.disk.add_to(program);
     for hook in pre_start {

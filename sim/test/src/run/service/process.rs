@@ -63,6 +63,11 @@ impl Process {
         for (place, stage) in &service.needs {
             self.wait_for(*place, *stage).await;
         }
+        let is_held = service.awaits_pre_start && self.server.index > 0;
+        while is_held && !state(self.place, 0, |first| first.is_prepared) {
+            self.note(Obstacle::WaitsFor { service: &service.name });
+            time::sleep(POLL).await;
+        }
         let (program, replica) = (self.program(), (self.place, self.server.index));
         if self.is_controlled {
             tokio::select! {
@@ -82,6 +87,8 @@ impl Process {
             never = self.attend() => match never {},
             never = control::while_running(replica, &program), if self.is_controlled => match never {},
         };
+        // Its program may end before anything has seen it run.
+        self.own(|state| state.is_prepared = true);
         let (is_success, output) = (exit.code == Some(0), last_output());
         self.own(|state| state.restarts.end(now(), is_success, &exit.words, &output));
         if let Some(how) = self.own(|state| state.restarts.repeated_failure())
@@ -154,6 +161,7 @@ impl Process {
             self.note(Obstacle::Hook { key: "pre_start", line: None, output: last_output() });
             time::sleep(POLL).await;
         }
+        self.own(|state| state.is_prepared = true);
         self.post_start().await;
         self.reach(Stage::Started);
         if self.services[self.place].runs_once {

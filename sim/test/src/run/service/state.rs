@@ -15,6 +15,8 @@ use crate::run::restarts::Restarts;
 pub(super) struct State {
     pub(super) machine: Option<MachineId>,
     pub(super) stage: Stage,
+    /// Its `pre_start` is over.
+    pub(super) is_prepared: bool,
     /// Why it is not at the next stage.
     pub(super) obstacle: Obstacle,
     /// When its ports were first tried, and whether one was ever open.
