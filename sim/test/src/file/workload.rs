@@ -90,7 +90,7 @@ pub(crate) enum Protocol {
 /// A replica that gets requests.
 #[derive(Debug)]
 pub(crate) struct Target {
-    pub(super) place: Place,
+    pub(crate) place: Place,
     pub(super) port: u16,
     /// Such as `db-1:6379`.
     pub(crate) address: String,

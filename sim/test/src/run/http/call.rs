@@ -1,7 +1,10 @@
 //! One template as a request with its redirects, and the meaning of the response.
 
+use std::net::SocketAddr;
+
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
+use starling_world::net::TcpStream;
 use starling_world::time::{self, Instant};
 
 use super::exchange::{Outgoing, Response};
@@ -14,7 +17,7 @@ use crate::file::placeholders;
 use crate::file::text::shown;
 use crate::file::workload::{Model, Target, Workload};
 use crate::run::client::{Miss, Reply, Request};
-use crate::run::wire;
+use crate::run::{service, wire};
 
 const REDIRECTS_MAX: usize = 10;
 const CAPTURE_BYTES_MAX: usize = 1 << 20;
@@ -116,10 +119,13 @@ impl Call<'_> {
 
     /// Sends `outgoing` with the client's cookies, and keeps those of the response.
     async fn exchange(&mut self, outgoing: &Outgoing) -> Result<Response, Miss> {
-        let (site, mut outgoing) = (self.site(&outgoing.address), outgoing.clone());
-        self.session.jar.add_to(&mut outgoing, site);
         let left = self.deadline.since(time::now());
         let stream = wire::connect(&outgoing.address, left).await.map_err(Miss::Unsent)?;
+        let (site, mut outgoing) = (self.site(&outgoing.address, &stream), outgoing.clone());
+        if !site.is_empty() {
+            redirect::remove_credentials(&mut outgoing);
+        }
+        self.session.jar.add_to(&mut outgoing, site);
         let late = |_| Miss::Unknown(format!("no response within {:?}", self.workload.timeout));
         let response =
             time::timeout_at(self.deadline, outgoing.exchange(stream)).await.map_err(late)??;
@@ -129,15 +135,14 @@ impl Call<'_> {
         Ok(response)
     }
 
-    /// The owner of the cookies of `address`. All targets are one site, which has no name.
-    fn site<'a>(&self, address: &'a str) -> &'a str {
-        let host_of = |address: &'a str| address.split(':').next().unwrap_or_default();
-        let host = host_of(address);
+    /// The owner of the cookies of `address`, to which `stream` leads. The services of all targets
+    /// are one site, which has no name, whatever a redirect calls them.
+    fn site<'a>(&self, address: &'a str, stream: &TcpStream) -> &'a str {
         let is_target = self.workload.targets.iter().any(|target| {
-            let replica = host_of(&target.address);
-            host == replica || replica.rsplit_once('-').is_some_and(|(service, _)| host == service)
+            let is_peer = |peer: SocketAddr| service::has_address(target.place.0, peer.ip());
+            target.address == address || stream.peer_addr().is_ok_and(is_peer)
         });
-        if is_target { "" } else { host }
+        if is_target { "" } else { address.split(':').next().unwrap_or_default() }
     }
 
     /// True if `location` is a page of the login, which no operation asks for. The pages after the

@@ -43,6 +43,12 @@ pub(super) fn follow(request: &mut Outgoing, response: &Response) -> Option<()> 
     Some(())
 }
 
+/// Removes what the file has given `request` for its own site alone (RFC 9110, section 15.4).
+pub(super) fn remove_credentials(request: &mut Outgoing) {
+    const PRIVATE: [&str; 3] = ["authorization", "proxy-authorization", "cookie"];
+    request.headers.retain(|(name, _)| !PRIVATE.iter().any(|own| name.eq_ignore_ascii_case(own)));
+}
+
 #[cfg(test)]
 mod tests {
     use super::{Outgoing, Response, follow};

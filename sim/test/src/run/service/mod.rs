@@ -106,6 +106,11 @@ pub(super) fn machine(place: usize) -> Option<starling_world::process::MachineId
     state(place, 0, |state| state.machine)
 }
 
+/// True if a replica of the service at `place` has the address `ip` now.
+pub(super) fn has_address(place: usize, ip: std::net::IpAddr) -> bool {
+    state::machines(place).into_iter().any(|id| starling_world::machine::ip(id) == ip)
+}
+
 /// Syncs what any service has written since `from_ns`.
 pub(super) fn sync_all_since(file: &File, from_ns: u64) {
     for (place, service) in file.services.iter().enumerate() {

@@ -39,12 +39,19 @@ pub(super) enum PostStart {
     Done,
 }
 
+thread_local! {
+    static STATES: RefCell<BTreeMap<(usize, usize), State>> = RefCell::default();
+}
+
 /// The state of the replica `index` of the service at `place`.
 pub(super) fn state<T>(place: usize, index: usize, access: impl FnOnce(&mut State) -> T) -> T {
-    thread_local! {
-        static STATES: RefCell<BTreeMap<(usize, usize), State>> = RefCell::default();
-    }
     STATES.with_borrow_mut(|all| access(all.entry((place, index)).or_default()))
+}
+
+/// The machines of the replicas of the service at `place` that have started.
+pub(super) fn machines(place: usize) -> Vec<MachineId> {
+    let own = (place, 0)..(place + 1, 0);
+    STATES.with_borrow(|all| all.range(own).filter_map(|(_, state)| state.machine).collect())
 }
 
 /// Asks a replica whether it is ready. The error says why it is not.
