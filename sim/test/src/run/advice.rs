@@ -32,6 +32,9 @@ pub(super) fn cause(text: &str, has_image: bool) -> Option<String> {
     }
     let advice = if has("endswithexitcode0") {
         "If this service is meant to end, give it `one_shot: true`. If it has tests, `script: true`."
+    } else if has("connectionrefused econnrefused") && has("localhost 127001") {
+        "Each service has a machine of its own, so call it by its name. Scripts and clients also \
+         reach its `ports` at localhost."
     } else if has_image && has("resolv badaddress eaiagain enotfound nosuchhost") {
         "A simulation has no internet. Download what the service needs when its image is built, and \
          give third parties `mocks`."

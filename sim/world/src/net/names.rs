@@ -3,7 +3,8 @@
 //! Only [exposed](expose) machines notice a move or a stale record. The others reach a machine at
 //! every address that it ever had, as through a load balancer.
 
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,6 +33,8 @@ pub(crate) struct Naming {
     /// What its names resolve to in place of its address.
     stale: Option<IpAddr>,
     has_ipv6_record: bool,
+    /// The ports of its `localhost` that lead to ports of other machines.
+    published: BTreeMap<u16, (MachineId, u16)>,
 }
 
 /// Lets the machine notice moves and stale records.
@@ -73,6 +76,13 @@ pub fn move_to(machine: MachineId, ip: IpAddr) {
         w.net.former_ips.entry(old).or_insert(machine);
         w.emit_of_machine(machine, events::AddressChanged.pack());
     });
+}
+
+/// Lets the TCP connections of `machine` to this `port` of `localhost` reach a port of another
+/// machine, unless `machine` listens there itself. Of two calls for one port, the first counts.
+#[doc(hidden)]
+pub fn publish(machine: MachineId, port: u16, target: (MachineId, u16)) {
+    world::with(|w| *w.machine_mut(machine).naming.published.entry(port).or_insert(target));
 }
 
 /// True if `alias` has a star in place of the first labels of `name`, as `*.example.com` has.
@@ -151,6 +161,20 @@ impl World {
     pub(crate) fn record(&self, here: MachineId, of: MachineId) -> IpAddr {
         let machine = self.machine(of);
         machine.naming.stale.filter(|_| self.machine(here).naming.is_exposed).unwrap_or(machine.ip)
+    }
+
+    /// Where a connection goes that `here` opens to `target`, which may be [published](publish).
+    pub(super) fn behind_localhost(&self, here: MachineId, target: SocketAddr) -> SocketAddr {
+        let ip = target.ip().to_canonical();
+        let is_local =
+            ip.is_unspecified() || ip == Ipv4Addr::LOCALHOST || ip == Ipv6Addr::LOCALHOST;
+        let is_free = || !self.net.hosts[here.0 as usize].listeners.contains_key(&target.port());
+        match self.machine(here).naming.published.get(&target.port()) {
+            Some((machine, port)) if is_local && is_free() => {
+                SocketAddr::new(self.machine(*machine).ip, *port)
+            }
+            Some(_) | None => target,
+        }
     }
 
     /// Where a packet goes that `here` sends to `target`.

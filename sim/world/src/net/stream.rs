@@ -356,7 +356,8 @@ impl World {
         if owner == ProcessId::HARNESS {
             return Err(os_error(errno::ENETUNREACH));
         }
-        let mut remote = self.forwarded(owner.machine, remote);
+        let mut remote =
+            self.forwarded(owner.machine, self.behind_localhost(owner.machine, remote));
         let source = self.source_ip(owner.machine, remote.ip());
         if remote.ip().is_unspecified() {
             remote.set_ip(source);

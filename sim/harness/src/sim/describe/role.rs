@@ -121,6 +121,8 @@ pub struct Role {
     pub(crate) spares_first_start: bool,
     pub(crate) disk: Option<FileSystem>,
     pub(crate) aliases: Vec<String>,
+    /// Ports of the clients' `localhost`, each with the port of its first machine.
+    pub(crate) published: Vec<(u16, u16)>,
     #[cfg(madsim)]
     pub(crate) fronts: Vec<Front>,
     pub(crate) has_folder: bool,
@@ -158,6 +160,7 @@ impl Role {
             spares_first_start: false,
             disk: None,
             aliases: Vec::new(),
+            published: Vec::new(),
             #[cfg(madsim)]
             fronts: Vec::new(),
             has_folder: true,
@@ -288,6 +291,13 @@ impl Role {
     #[doc(hidden)]
     pub fn aliases(&mut self, names: &[String]) -> &mut Self {
         self.aliases = names.into();
+        self
+    }
+
+    /// Lets clients and jobs reach the port `own` of its first machine at `localhost:port`.
+    #[doc(hidden)]
+    pub fn publish(&mut self, port: u16, own: u16) -> &mut Self {
+        self.published.push((port, own));
         self
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use starling_world::net::TcpStream;
 use starling_world::net::divert::{self, Mark};
+use starling_world::net::names;
 use starling_world::process::MachineId;
 use starling_world::time::Instant;
 use starling_world::{fs, machine, signal, task, time};
@@ -30,7 +31,19 @@ pub(super) fn equip(shared: &Shared, cluster: &Cluster) {
         planned.disk.inspect(|kind| format(cluster.node_machine(node), *kind));
     }
     shared.start.iter().for_each(|start| start.install(cluster));
+    publish_ports(shared, cluster);
     serve_fronts(shared, cluster);
+}
+
+fn publish_ports(shared: &Shared, cluster: &Cluster) {
+    let clients = cluster.stage().client_numbers().into_iter();
+    for client in clients.map(|one| cluster.client_machine(one)).chain([cluster.observer()]) {
+        for node in cluster.stage().node_numbers() {
+            for (port, own) in &shared.role(node).published {
+                names::publish(client, *port, (cluster.node_machine(node), *own));
+            }
+        }
+    }
 }
 
 /// Each task changes the schedule, so a run without fronts gets none.

@@ -5,6 +5,7 @@ mod layout;
 mod links;
 mod mocks;
 mod policy;
+mod published;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,6 +28,7 @@ pub(super) use links::connect;
 pub(crate) use mocks::Mock;
 pub(super) use mocks::{has_mocks, trust_mocks};
 pub(crate) use policy::{Restart, Trust};
+use published::Published;
 
 /// The default of `stop_grace_period`.
 const USUAL_GRACE: Duration = Duration::from_secs(10);
@@ -42,6 +44,7 @@ pub(crate) struct Service {
     pub(crate) has_image: bool,
     /// The ports that the file or the image names.
     pub(crate) ports: Vec<u16>,
+    pub(crate) published: Vec<Published>,
     /// The file names them, so one must open if nothing else tells that it is ready.
     pub(crate) needs_port: bool,
     /// What its first start waits for: services by their places in the file.
@@ -216,6 +219,7 @@ fn version(
         migration,
         has_image: images.is_some(),
         ports,
+        published: published::read(node.items_of("ports"))?,
         needs_port,
         task: own_task,
         missing,

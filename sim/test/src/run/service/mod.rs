@@ -58,6 +58,12 @@ fn add(sim: &mut Sim, file: &'static File, place: usize) {
             role.front(own.port, |route| front::serve(route, mock, own.has_tls));
         }
     }
+    for one in &service.published {
+        let mut all = file.services.iter().flat_map(|other| &other.published);
+        if one.is_named || !all.any(|other| other.is_named && other.port == one.port) {
+            role.publish(one.port, one.own);
+        }
+    }
     for pattern in &service.repeatable {
         role.repeatable(pattern);
     }
