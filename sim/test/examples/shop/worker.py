@@ -11,7 +11,7 @@ import database
 import web
 
 MISTAKE = os.environ.get("MISTAKE")
-CHARGES = "http://payments:8080/charges"
+CHARGES = "https://api.payments.example/charges"
 RECEIPTS = Path("/data")
 
 
