@@ -17,7 +17,7 @@ const HELD_MS: u64 = 35_000;
 /// The longest wait for the response to a copy, which may in turn wait for a lock of the original.
 const COPY_MS: u64 = 1_000;
 /// The time for another client to finish a request, once it has come as far as the first.
-const PASS_MS: u64 = 500;
+pub(super) const PASS_MS: u64 = 500;
 /// The time for a message without a response to take effect.
 const EFFECT_MS: u64 = 100;
 
