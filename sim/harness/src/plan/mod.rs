@@ -101,6 +101,13 @@ pub trait Plan: Clone + PartialEq {
         None
     }
 
+    /// The id of the fault for which the one with this id is the substitute. Only one of the two
+    /// begins: the substitute does if the run has done nothing that the other one could hit.
+    #[doc(hidden)]
+    fn instead_of(&self, _fault: u32) -> Option<u32> {
+        None
+    }
+
     /// True if its steps are noted, and its time for faults ends as soon as the system is quiet.
     #[doc(hidden)]
     fn is_trial(&self) -> bool {

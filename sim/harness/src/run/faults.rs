@@ -15,6 +15,7 @@ mod record;
 mod schedule;
 mod script;
 pub(super) mod scripted;
+mod substitutes;
 mod tap;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -90,6 +91,8 @@ struct State {
     /// Those of the faults that the overseer or a branch has left out.
     refused: BTreeSet<usize>,
     quiet: quiet::Quiet,
+    /// For each fault with a substitute that was due: whether it had anything to hit.
+    fits: BTreeMap<usize, bool>,
     record: record::Record,
     scripted: scripted::Scripted,
     /// The steps at which aimed faults began, in words, by the ids of the faults.
@@ -111,6 +114,7 @@ struct Injection {
 impl Injection {
     fn begin(&self, place: usize) {
         let fault = &self.faults.course().faults[place];
+        self.faults.choose_between(place);
         {
             let mut state = lock(&self.faults.state);
             let is_outage = place >= self.faults.course().first_outage;
@@ -257,6 +261,8 @@ impl Faults {
                     continue;
                 }
                 _ if !self.has_target(place) => "no_target",
+                // Its plan has asked for only one of the two.
+                _ if self.has_given_way(place, &state.fits) => continue,
                 _ if state.quiet.has_left_out(place) => "quiet_period",
                 _ if state.refused.contains(&place) => "max_failing",
                 // The run failed before its time for faults was over.

@@ -175,6 +175,8 @@ pub(crate) struct Course {
     faults: Vec<Fault<Cause>>,
     aims: Vec<Option<Aim>>,
     steps: Vec<Option<Step>>,
+    /// The place of each fault that has a [substitute](Plan::instead_of), and the place of that.
+    substitutes: Vec<(usize, usize)>,
     is_trial: bool,
     has_steps_in_start: bool,
     /// The place from which on the faults are outages.
@@ -188,7 +190,13 @@ impl Course {
         let first_outage = faults.len();
         faults.extend(plan.outages());
         let aims = faults.iter().map(|fault| plan.aim(fault.id)).collect();
+        let mut substitutes = Vec::new();
+        for (place, fault) in faults.iter().enumerate() {
+            let original = |id| faults.iter().position(|other| other.id == id);
+            substitutes.extend(plan.instead_of(fault.id).and_then(original).map(|at| (at, place)));
+        }
         Self {
+            substitutes,
             length: plan.stage().length,
             steps: faults.iter().map(|fault| plan.step(fault.id)).collect(),
             is_trial: plan.is_trial(),

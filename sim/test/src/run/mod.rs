@@ -68,6 +68,7 @@ fn simulation(file: &'static File) -> Sim {
         file.mutants.iter().for_each(|mutant| sim.mutant(&mutant.name, &mutant.about));
         file.duration.inspect(|duration| sim.length(*duration));
         sim.faults(faults(file));
+        sim.substitute_faults();
         if file.services.iter().all(|service| service.shares_start)
             && !test_commands::vary_at_start(file)
         {

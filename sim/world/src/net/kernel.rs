@@ -26,6 +26,7 @@ pub(crate) struct Net {
     pub(crate) tcp: TcpSpec,
     /// See [`set_linux_rules`](crate::tcp::set_linux_rules).
     pub(crate) has_linux_rules: bool,
+    pub(crate) has_carried_datagrams: bool,
     pub(crate) by_ip: BTreeMap<IpAddr, MachineId>,
     /// The addresses that machines have left, each with the first one that had it.
     pub(crate) former_ips: BTreeMap<IpAddr, MachineId>,
@@ -60,6 +61,7 @@ impl Net {
         Self {
             tcp: TcpSpec::default(),
             has_linux_rules: true,
+            has_carried_datagrams: false,
             by_ip: BTreeMap::new(),
             former_ips: BTreeMap::new(),
             hosts: vec![Host::default()],

@@ -43,3 +43,9 @@ pub const fn descriptors_max() -> usize {
 pub const fn keep_alive(_stream: &TcpStream) -> std::io::Result<()> {
     Ok(())
 }
+
+/// True once a machine has sent a datagram to another one.
+#[doc(hidden)]
+pub fn has_carried_datagrams() -> bool {
+    crate::world::with(|w| w.net.has_carried_datagrams)
+}

@@ -157,6 +157,7 @@ impl World {
             );
             return Ok(());
         }
+        self.net.has_carried_datagrams |= there != here && there != MachineId::HARNESS;
         let bytes = data.clone();
         let send = move |w: &mut Self| {
             // A tap may have killed the sender.

@@ -63,6 +63,8 @@ pub(crate) struct Steps {
     log: Option<Log>,
     /// The machines that have sent or got a datagram.
     with_datagrams: BTreeSet<MachineId>,
+    /// The machines that have got a request, each with whether any was one of HTTP.
+    servers: BTreeMap<Machine, bool>,
 }
 
 /// What was said on one connection.
@@ -161,6 +163,11 @@ impl Steps {
         self.with_datagrams.contains(&machine)
     }
 
+    /// False if `node` has got requests, and all of them were in other protocols.
+    pub(super) fn may_serve_http(&self, node: NodeNo) -> bool {
+        self.servers.get(&node.into()) != Some(&false)
+    }
+
     /// Notes that a fault has begun.
     pub(super) fn note_fault(&mut self) {
         self.log.iter_mut().for_each(Log::note_fault);
@@ -193,6 +200,9 @@ impl Steps {
             }
             let dialogue = conversation.streams.entry(stream).or_default();
             let side = usize::from(direction.is_reply);
+            if is_first && !direction.is_reply {
+                *self.servers.entry(ends.1).or_default() |= label.medium.is_http();
+            }
             if is_first {
                 let mut seen = self.seen(ends.0, Some(ends.1), &label);
                 (seen.direction, seen.stream) = (Some(direction), stream);

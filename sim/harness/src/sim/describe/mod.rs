@@ -73,6 +73,7 @@ pub struct Sim {
     pub(super) images: crate::host::inputs::Digests,
     pub(super) variables: Vec<String>,
     pub(super) has_timer_slack: bool,
+    pub(super) has_substitutes: bool,
     pub(super) seeds_per_start: u64,
     #[cfg(madsim)]
     pub(super) detector: Option<crate::run::decode::Detector>,
@@ -104,6 +105,7 @@ impl Default for Sim {
             images: crate::host::inputs::Digests::new(),
             variables: Vec::new(),
             has_timer_slack: false,
+            has_substitutes: false,
             seeds_per_start: 1,
             #[cfg(madsim)]
             detector: None,
@@ -298,6 +300,12 @@ impl Sim {
     #[doc(hidden)]
     pub fn timer_slack(&mut self) {
         self.has_timer_slack = true;
+    }
+
+    /// Makes new plans have a substitute for each fault that may find nothing to hit.
+    #[doc(hidden)]
+    pub fn substitute_faults(&mut self) {
+        self.has_substitutes = true;
     }
 
     /// Lets neighbouring seeds go on from one start of all nodes.

@@ -187,6 +187,14 @@ impl Aims<'_> {
 
     fn push(&mut self, at_ms: u64, aim: Option<Aim>, for_ms: u64, what: FaultKind) {
         let id = self.faults.len() as u32;
-        self.faults.push(Planned { id, at: At::Ms(at_ms), aim, step: None, for_ms, what });
+        self.faults.push(Planned {
+            id,
+            at: At::Ms(at_ms),
+            aim,
+            step: None,
+            instead_of: None,
+            for_ms,
+            what,
+        });
     }
 }

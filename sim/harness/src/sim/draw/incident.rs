@@ -66,7 +66,15 @@ impl Mix<'_> {
         let times = self.times(&mut rng, kind, self.stage.length.faults_ms > self.sim.usual_ms());
         let fault = |(at_ms, for_ms)| {
             let what = self.on_role(&mut rng, kind, nodes, for_ms);
-            Planned { id: 0, at: At::Ms(at_ms), aim: None, step: None, for_ms, what }
+            Planned {
+                id: 0,
+                at: At::Ms(at_ms),
+                aim: None,
+                step: None,
+                instead_of: None,
+                for_ms,
+                what,
+            }
         };
         Some(times.into_iter().map(fault).collect())
     }

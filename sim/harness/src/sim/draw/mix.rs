@@ -52,6 +52,9 @@ pub(crate) fn faults(sim: &Sim, script: &Script, seed: u64) -> Vec<Planned> {
         mix.order_deploy(&mut mix.dice.stream("deploy", 0, id.into()), &mut fault.what);
         limits.trim(&mut fault.what);
     }
+    if sim.has_substitutes {
+        mix.add_substitutes(&mut faults);
+    }
     faults
 }
 
@@ -93,6 +96,7 @@ impl Mix<'_> {
                 at,
                 aim: None,
                 step: None,
+                instead_of: None,
                 for_ms,
                 what,
             };

@@ -7,6 +7,7 @@ pub(crate) mod load;
 mod mix;
 pub(crate) mod races;
 pub(crate) mod script;
+mod substitutes;
 mod trial;
 
 use self::load::Load;

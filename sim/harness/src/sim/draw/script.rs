@@ -120,6 +120,9 @@ pub(crate) struct Planned {
     pub(crate) aim: Option<Aim>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) step: Option<Step>,
+    /// See [`Plan::instead_of`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) instead_of: Option<u32>,
     pub(crate) for_ms: u64,
     pub(crate) what: FaultKind,
 }
@@ -385,6 +388,10 @@ impl Plan for Script {
 
     fn step(&self, fault: u32) -> Option<Step> {
         self.faults.iter().find(|one| one.id == fault)?.step.clone()
+    }
+
+    fn instead_of(&self, fault: u32) -> Option<u32> {
+        self.faults.iter().find(|one| one.id == fault)?.instead_of
     }
 
     fn is_trial(&self) -> bool {

@@ -93,7 +93,15 @@ impl Exploring<Script> for Sim {
 
     fn with_fault(&self, plan: &Script, fault: Fault, step: Step) -> Script {
         let (mut plan, Fault { id, at, for_ms, what }) = (plan.clone(), fault);
-        plan.faults.push(Planned { id, at, aim: None, step: Some(step), for_ms, what });
+        plan.faults.push(Planned {
+            id,
+            at,
+            aim: None,
+            step: Some(step),
+            instead_of: None,
+            for_ms,
+            what,
+        });
         plan
     }
 

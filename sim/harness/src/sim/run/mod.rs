@@ -99,6 +99,9 @@ pub(super) fn run(
     let extras =
         Extras { lead_ms: shared.start.as_ref().map_or(0, |start| start.lead_ms()), branch };
     let (inside, limits) = (Arc::clone(&shared), Limits::of(sim, plan));
+    // HTTP/2 can only be read from the first bytes of a connection on, which may be in the start.
+    let follows_connections =
+        plan.decoders > 0 && sim.faults.names().contains(&crate::Fault::HttpError.name());
     let mut run = run::run_with(plan, extras, shared.clone(), (keeping, &[]), move |cluster, _| {
         equip(&inside, cluster);
         lock(&cluster.steps).decoding = run::decode::reader::Settings {
@@ -106,6 +109,9 @@ pub(super) fn run(
             edition: inside.plan().decoders,
             skips_large: inside.plan().testing.is_some(),
         };
+        if follows_connections {
+            starling_world::tap::set(cluster.clone());
+        }
         if inside.clients.is_some() {
             starling_world::capture::keep();
         }
