@@ -116,7 +116,8 @@ fn death<'a>(Choice { step, fault, .. }: &Choice, taken: &Taken, follows_http: b
 fn connection<'a>(Choice { step, fault, .. }: &Choice, taken: &'a Taken) -> Option<Key<'a>> {
     let (kind, position) = (fault.what.kind(), taken.position);
     let is_error = [Fault::ConnectionReset, Fault::HttpError].contains(&kind);
-    if position.effect.is_change() || is_error && taken.medium.is_http() {
+    // A reset behind a message without a response comes some time later, at any step.
+    if position.effect.is_change() || step.after_writes > 0 || is_error && taken.medium.is_http() {
         return None;
     }
     let is_own = position.effect == Effect::Read && (is_error || taken.medium.is_http());
