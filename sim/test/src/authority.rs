@@ -37,7 +37,7 @@ pub(crate) fn hashed_name() -> String {
 }
 
 /// A certificate for the host `name` in DER, and its private key in PKCS #8.
-#[cfg(madsim)]
+#[cfg(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 pub(crate) fn issue(name: &str) -> Result<(Vec<u8>, Vec<u8>), rcgen::Error> {
     let (key, mut params) = (Key::new(2), params("starling mock", name));
     params.subject_alt_names = CertificateParams::new([name.to_owned()])?.subject_alt_names;

@@ -4,11 +4,11 @@
 //! The tutorial is `sim/docs/tutorial.md`.
 #![forbid(unsafe_code)]
 
+mod authority;
 #[cfg_attr(
     not(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu")),
     expect(dead_code, reason = "only simulated runs use all of it")
 )]
-mod authority;
 mod file;
 mod location;
 mod one_line;
