@@ -207,3 +207,13 @@ fn each_kind_of_deploy_finds_its_mistake() {
         assert_eq!(run("deploy", &[("FAULTS", faults)], &line), code, "{faults}, {mutant}");
     }
 }
+
+#[test]
+fn the_statements_of_mariadb_are_steps_with_their_names() {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_starling-test"));
+    command.arg("-f").arg(format!("{}/examples/mariadb", env!("CARGO_MANIFEST_DIR")));
+    let output = command.args(["explore", "-v", "--shard", "1/50"]).output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && text.contains("> db: REPLACE INTO registers"), "{text}");
+    assert!(!text.contains("not decoded"), "{text}");
+}

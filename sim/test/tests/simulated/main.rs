@@ -2,6 +2,7 @@
 #![cfg(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod as_written;
 mod bundles;
 mod causes;
 mod commands;
@@ -13,6 +14,7 @@ mod dependencies;
 mod deploys;
 mod disk_steps;
 mod disks;
+mod equivalence;
 mod explore;
 mod false_green;
 mod futures;
@@ -23,6 +25,7 @@ mod kernel;
 mod limits;
 mod logins;
 mod models;
+mod protocols;
 mod pulls;
 mod releases;
 mod schedules;
@@ -30,8 +33,10 @@ mod scripts;
 mod services;
 mod starts;
 mod strict;
+mod substitutes;
 mod tasks;
 mod test_commands;
+mod third_parties;
 mod tiny;
 mod verdicts;
 mod volumes;

@@ -1,0 +1,20 @@
+"""Redirects /away to TO. /with needs credentials, and /without refuses them."""
+
+import os
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+
+class Handler(BaseHTTPRequestHandler):
+    def do_GET(self):
+        if self.path == "/away":
+            self.send_response(302)
+            self.send_header("Location", f"http://{os.environ['TO']}")
+            self.send_header("Set-Cookie", "session=1")
+        else:
+            has = [name in self.headers for name in ("Authorization", "Cookie")]
+            self.send_response(200 if has == [self.path == "/with"] * 2 else 400)
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
+
+ThreadingHTTPServer(("", 80), Handler).serve_forever()
