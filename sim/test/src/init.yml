@@ -33,6 +33,12 @@ services:
   #   post_ready:  # Once.
   #     - command: psql -h localhost -v ON_ERROR_STOP=1 -f schema.sql postgres
 
+  # stripe:
+  #   # It serves plain HTTP, and your programs reach it at https://api.stripe.com.
+  #   command: [python3, fake_stripe.py]
+  #   ready: 8080
+  #   mocks: [api.stripe.com]
+
 workload:
   # Or `https` or `resp`, or your own client: `command: [python3, client.py]`.
   protocol: http

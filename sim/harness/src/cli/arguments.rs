@@ -224,8 +224,8 @@ pub(super) struct ExploreArguments {
     /// With 2, each fault is followed by a second one, at each step that it has caused.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=2))]
     pub(super) depth: u8,
-    /// Runs each fault at each call on a disk. By default many calls are sampled, and faults that
-    /// leave the same state are checked once.
+    /// Runs each fault at each step. By default one fault stands for those between the same two
+    /// effects or with the same state, and many calls on disks are sampled.
     #[arg(long)]
     pub(super) all_steps: bool,
     /// Decides the operations, the delays of packets and the order of threads.

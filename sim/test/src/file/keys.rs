@@ -268,9 +268,10 @@ pub(super) const COMPOSE: &[Key] = &[
     (
         "ports",
         List(&Either(&[Text, ANY_MAP])),
-        "They only tell when it is [ready](compose.md#readiness). All ports are open to all.",
+        "They tell when it is [ready](compose.md#readiness), and scripts and clients reach them at \
+         `localhost`. All ports are open to all.",
     ),
-    ("expose", List(&Text), "The same as `ports`."),
+    ("expose", List(&Text), "Ports that only tell when it is ready."),
     ("container_name", Text, "Another name in DNS."),
     ("hostname", Text, "Another name in DNS, and what it calls its machine."),
     (
