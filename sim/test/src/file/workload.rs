@@ -91,7 +91,7 @@ pub(crate) enum Protocol {
 #[derive(Debug)]
 pub(crate) struct Target {
     pub(crate) place: Place,
-    pub(super) port: u16,
+    pub(crate) port: u16,
     /// Such as `db-1:6379`.
     pub(crate) address: String,
     pub(crate) has_tls: bool,

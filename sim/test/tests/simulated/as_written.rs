@@ -47,7 +47,9 @@ faults: none",
         return;
     }
     project.write("redirect.py", include_str!("redirect.py"));
-    for to in ["localhost:8000/with", "app-2/with", "127.1.0.1/with", "other/without"] {
+    for to in
+        ["localhost:8000/with", "app-2/with", "127.1.0.1/with", "other/without", "app:81/cookie"]
+    {
         project.expect(&format!("TO={to} replay 1"), 0, &[]);
     }
     project.expect("TO=other/with replay 1", 2, &["status 400"]);

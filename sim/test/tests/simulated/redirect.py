@@ -1,7 +1,8 @@
-"""Redirects /away to TO. /with needs credentials, and /without refuses them."""
+"""Redirects /away to TO. /with needs credentials, /without refuses them, and /cookie wants that."""
 
 import os
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Thread
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -12,9 +13,10 @@ class Handler(BaseHTTPRequestHandler):
             self.send_header("Set-Cookie", "session=1")
         else:
             has = [name in self.headers for name in ("Authorization", "Cookie")]
-            self.send_response(200 if has == [self.path == "/with"] * 2 else 400)
+            self.send_response(200 if has == [self.path == "/with", self.path != "/without"] else 400)
         self.send_header("Content-Length", "0")
         self.end_headers()
 
 
+Thread(target=ThreadingHTTPServer(("", 81), Handler).serve_forever).start()
 ThreadingHTTPServer(("", 80), Handler).serve_forever()

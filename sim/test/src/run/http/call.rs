@@ -122,7 +122,7 @@ impl Call<'_> {
         let left = self.deadline.since(time::now());
         let stream = wire::connect(&outgoing.address, left).await.map_err(Miss::Unsent)?;
         let (site, mut outgoing) = (self.site(&outgoing.address, &stream), outgoing.clone());
-        if !site.is_empty() {
+        if !site.is_empty() || !self.is_at_target_port(&stream) {
             redirect::remove_credentials(&mut outgoing);
         }
         self.session.jar.add_to(&mut outgoing, site);
@@ -143,6 +143,12 @@ impl Call<'_> {
             target.address == address || stream.peer_addr().is_ok_and(is_peer)
         });
         if is_target { "" } else { address.split(':').next().unwrap_or_default() }
+    }
+
+    /// Another port is another origin. But a site may move its clients from HTTP to HTTPS.
+    fn is_at_target_port(&self, stream: &TcpStream) -> bool {
+        let port = stream.peer_addr().map_or(0, |peer| peer.port());
+        self.workload.targets.iter().any(|own| own.port == port || (own.port, port) == (80, 443))
     }
 
     /// True if `location` is a page of the login, which no operation asks for. The pages after the
