@@ -397,6 +397,11 @@ impl Context<'_> {
         })
     }
 
+    /// A file is first read without its images, to learn which it needs.
+    fn has_images(&self) -> bool {
+        self.shared.given.images.len() >= self.shared.images.borrow().len()
+    }
+
     fn warn(&self, problem: Problem) {
         self.shared.warnings.borrow_mut().insert(problem);
     }

@@ -81,12 +81,13 @@ fn is_off(context: &Context<'_>) -> bool {
     context.root.get("antithesis").is_some_and(|key| key.flag() == Ok(false))
 }
 
-/// The program at [`STOP_FAULTS`], if a container with these `files` has commands and a shell.
+/// The program at [`STOP_FAULTS`], if a container with these `files` has a shell to run it, and
+/// was made for Antithesis.
 pub(super) fn stop_faults(context: &Context<'_>, files: &Files) -> Option<TreeEntry> {
     let has = |path: &str| files.entry(&files.resolve(path.as_ref())).is_some();
     let script = || Body::Bytes(include_bytes!("stop-faults.sh")[..].into());
-    (!is_off(context) && has(FOLDER) && has("/bin/sh"))
-        .then(|| TreeEntry::new(script(), 0o755, [0; 2]))
+    let is_on = !is_off(context) && (has(FOLDER) || context.root.get("antithesis").is_some());
+    (is_on && has("/bin/sh")).then(|| TreeEntry::new(script(), 0o755, [0; 2]))
 }
 
 /// The programs of the commands that the service at `node` has.
@@ -130,9 +131,7 @@ pub(super) fn templates(
         }
     }
     let key = context.root.get("antithesis");
-    // A file is first read without its images.
-    let has_images = context.shared.given.images.len() >= context.shared.images.borrow().len();
-    if let Some(list) = key.filter(|key| key.flag().is_err() && has_images) {
+    if let Some(list) = key.filter(|key| key.flag().is_err() && context.has_images()) {
         if let Some(item) = list.items().iter().find(|item| !found.contains_key(item.text())) {
             let advice = choices(item.text(), found.keys().map(String::as_str));
             return item.refuse(format!(

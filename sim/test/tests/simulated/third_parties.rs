@@ -136,7 +136,7 @@ fn a_container_reads_its_own_list_with_ours() {
     let Some(project) = Project::with_image(
         "
 services:
-  pay: { image: 'oci:layout:tiny', command: httpd -f -p 8080 -h /data, expose: [8080], mocks: [pay.test] }
+  pay: { image: 'oci:layout:web', command: httpd -f -p 8080 -h /data, mocks: [pay.test] }
 scripts:
   test:
     image: oci:layout:tiny
@@ -146,6 +146,7 @@ faults: none",
     ) else {
         return;
     };
+    project.shell("umoci config --image layout:tiny --tag web --config.exposedports 8080/tcp");
     project.write("roots.pem", &format!("-----BEGIN CERTIFICATE-----\n{:300}\n", "").repeat(5));
     project.expect("replay 1", 0, &[]);
 }

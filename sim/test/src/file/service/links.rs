@@ -45,7 +45,7 @@ pub(in crate::file) fn connect(
             )));
         }
     }
-    super::mocks::connect(services, nodes)
+    super::mocks::connect(context, services, nodes)
 }
 
 fn refuse_circles(services: &[Service], nodes: &[(Node, Node)]) -> Read<()> {

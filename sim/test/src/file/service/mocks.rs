@@ -40,7 +40,15 @@ pub(in crate::file) fn trust_mocks(root: &mut Node) {
 }
 
 /// Gives each service the hosts that it names. The others of `services` must have their aliases.
-pub(super) fn connect(services: &mut [Service], nodes: &[(Node, Node)]) -> Read<()> {
+pub(super) fn connect(
+    context: &Context<'_>,
+    services: &mut [Service],
+    nodes: &[(Node, Node)],
+) -> Read<()> {
+    // An image may name the port.
+    if !context.has_images() {
+        return Ok(());
+    }
     for (at, (_, node)) in nodes.iter().enumerate() {
         for item in node.items_of("mocks") {
             let (host, tls_port) = host_and_port(item)?;
