@@ -41,8 +41,10 @@ pub(crate) struct Choice {
 pub(crate) enum Priority {
     /// One effect may happen without the next.
     BetweenEffects,
+    /// A service changes something, as with a commit or a call of a third party.
     AtEffect,
-    AtRead,
+    /// At a read, within a transaction, or at a request of a client.
+    Elsewhere,
     /// Another fault nearby most often has the same outcome.
     BesideAnother,
     AtPollOrCache,
@@ -73,16 +75,18 @@ impl Choice {
 impl Priority {
     fn of(what: &FaultKind, step: &Step, taken: &Taken) -> Self {
         let Position { effect, is_between_effects, .. } = taken.position;
+        let is_of_client =
+            [step.machine].iter().chain(&step.to).any(|end| matches!(end, Machine::Client(_)));
         if effect == Effect::Expiring || taken.times > FEW {
             Self::AtPollOrCache
         } else if has_neighbour(what, step) {
             Self::BesideAnother
         } else if is_between_effects {
             Self::BetweenEffects
-        } else if effect == Effect::Read {
-            Self::AtRead
-        } else {
+        } else if effect.is_change() && !is_of_client {
             Self::AtEffect
+        } else {
+            Self::Elsewhere
         }
     }
 }
