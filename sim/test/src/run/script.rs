@@ -4,10 +4,10 @@ use starling_guest::Program;
 use starling_harness::Sim;
 use starling_harness::internal::{Demand, Job, Stated};
 use starling_world::net::TcpListener;
+use starling_world::net::divert::Mark;
 use starling_world::{event, time};
 
 use super::assertions::state_once;
-use super::service::Manner;
 use super::{control, service, with_output};
 use crate::file::File;
 use crate::file::runner::Runner;
@@ -21,17 +21,14 @@ pub(super) fn add(sim: &mut Sim, file: &'static File, script: &'static Script, w
         When::Throughout => Some(1),
     };
     let job = Job::new(&script.name, runs, script.timeout, move || {
-        attempt(file, script, runs.is_none(), Manner::Preempted, |stated| event::observe(|| stated))
+        attempt(file, script, runs.is_none(), None, |stated| event::observe(|| stated))
     });
-    let job = job.in_trials(script.is_explored, move |is_preempted| {
-        let manner = if is_preempted { Manner::Preempted } else { Manner::Plain };
-        attempt(file, script, true, manner, |stated| stated)
-    });
+    let job = job
+        .in_trials(script.is_explored, move || attempt(file, script, true, None, |stated| stated));
     // A service that the script has stopped would hold it up for ever.
     let is_carried = script.is_carried && script.controls.is_empty();
-    let job = job.relayed(is_carried, move |mark| {
-        attempt(file, script, true, Manner::Marked(mark), |stated| stated)
-    });
+    let job = job
+        .relayed(is_carried, move |mark| attempt(file, script, true, Some(mark), |stated| stated));
     let job = if script.controls.is_empty() { job } else { job.operating(control::start_all) };
     sim.job(match when {
         When::AfterHealing | When::DuringFaults { .. } => job,
@@ -45,13 +42,13 @@ async fn attempt<T>(
     file: &'static File,
     script: &'static Script,
     restores: bool,
-    manner: Manner,
+    mark: Option<Mark>,
     ended: fn(Stated) -> T,
 ) -> Result<T, String> {
     let Some(program) = script.runner.program().filter(|_| !script.controls.is_empty()) else {
-        return run(script, &script.runner, manner, ended).await;
+        return run(script, &script.runner, mark, ended).await;
     };
-    let result = operate(file, script, program, manner, ended).await;
+    let result = operate(file, script, program, mark, ended).await;
     if restores {
         control::start_all();
         let late = |_| "leaves a service that does not get ready".to_owned();
@@ -65,7 +62,7 @@ async fn operate<T>(
     file: &'static File,
     script: &'static Script,
     program: &Program,
-    manner: Manner,
+    mark: Option<Mark>,
     ended: fn(Stated) -> T,
 ) -> Result<T, String> {
     let no_port = |error| format!("gets no port for `starling-service`: {error}");
@@ -74,7 +71,7 @@ async fn operate<T>(
     let runner = Runner::Own(program.clone().env("STARLING_SERVICE_PORT", port).into());
     tokio::select! {
         biased;
-        result = run(script, &runner, manner, ended) => result,
+        result = run(script, &runner, mark, ended) => result,
         never = control::listen(listener, file, &script.controls) => match never {},
     }
 }
@@ -83,13 +80,13 @@ async fn operate<T>(
 async fn run<T>(
     script: &Script,
     runner: &Runner,
-    manner: Manner,
+    mark: Option<Mark>,
     ended: fn(Stated) -> T,
 ) -> Result<T, String> {
     let stated = |holds, details| Stated::new(&script.name, Demand::Always, holds, details);
     state_once(stated(None, String::new()));
     let deadline = time::now() + script.timeout;
-    let start = service::start_as(runner, None, manner);
+    let start = service::start_marked(runner, None, mark);
     let Ok(Some(mut child)) = time::timeout_at(deadline, start).await else {
         return Err("cannot start, since its service is down".to_owned());
     };

@@ -98,15 +98,15 @@ pub(super) fn add(sim: &mut Sim, file: &'static File, choice: Choice) {
     };
     let checks = Job::new(CHECKS, None, DRIVERS_WITHIN + ALONE_WITHIN, move || finish(choice));
     // These commands expect faults, so they state their own results in a trial too.
-    sim.job(drivers.after(move || set_up(file, templates, choice)).in_trials(
-        true,
-        move |_| async move { each_once(choice).await.map(|()| passed(DRIVERS)) },
-    ));
     sim.job(
-        checks.in_trials(
-            false,
-            move |_| async move { finish(choice).await.map(|()| passed(CHECKS)) },
+        drivers.after(move || set_up(file, templates, choice)).in_trials(
+            true,
+            move || async move { each_once(choice).await.map(|()| passed(DRIVERS)) },
         ),
+    );
+    sim.job(
+        checks
+            .in_trials(false, move || async move { finish(choice).await.map(|()| passed(CHECKS)) }),
     );
 }
 

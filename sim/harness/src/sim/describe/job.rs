@@ -35,7 +35,7 @@ pub struct Job {
     pub(crate) run: Arc<dyn Fn() -> Attempt + Send + Sync>,
     /// Faults hit it in a trial. Else it is an audit, and runs only after them.
     pub(crate) is_test: bool,
-    pub(crate) in_trial: Option<Arc<dyn Fn(bool) -> Unstated + Send + Sync>>,
+    pub(crate) in_trial: Option<Arc<dyn Fn() -> Unstated + Send + Sync>>,
     /// The same with a mark on its connections.
     #[cfg(madsim)]
     pub(crate) relayed: Option<Arc<dyn Fn(Mark) -> Unstated + Send + Sync>>,
@@ -74,18 +74,13 @@ impl Job {
     }
 
     /// Makes it a test or an audit of trials. Those call `run`, and decide if its result counts.
-    /// `run` learns whether the threads of its programs are to be preempted.
     #[must_use]
     pub fn in_trials<F: Future<Output = Result<Stated, String>> + Send + 'static>(
         self,
         is_test: bool,
-        run: impl Fn(bool) -> F + Send + Sync + 'static,
+        run: impl Fn() -> F + Send + Sync + 'static,
     ) -> Self {
-        Self {
-            is_test,
-            in_trial: Some(Arc::new(move |is_preempted| Box::pin(run(is_preempted)))),
-            ..self
-        }
+        Self { is_test, in_trial: Some(Arc::new(move || Box::pin(run()))), ..self }
     }
 
     /// Lets trials follow the requests of this test. `run` must give its connections the mark.

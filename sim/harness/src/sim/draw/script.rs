@@ -104,10 +104,6 @@ pub(crate) struct Testing {
     /// See [`Plan::has_steps_in_start`].
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) start: bool,
-    /// No thread of a script is stalled, or run in single steps. Those cost time, and could only
-    /// show the races of the scripts themselves.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) plain_scripts: bool,
 }
 
 /// A [`Fault`] that may have an aim or a step.

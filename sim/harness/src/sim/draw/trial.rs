@@ -40,8 +40,8 @@ impl Exploring<Script> for Sim {
         }
         let mut plan = draw::empty(self, (seed, seed), LENGTHS.end().as_millis() as u64);
         plan.trial = true;
-        let (repeats, plain_scripts) = (self.script.is_some(), !self.jobs.is_empty());
-        plan.testing = Some(Testing { warm: true, repeats, plain_scripts, ..Testing::default() });
+        plan.testing =
+            Some(Testing { warm: true, repeats: self.script.is_some(), ..Testing::default() });
         plan.timer_slack_us = if self.has_timer_slack { 1_000 } else { 0 };
         plan.links = Links { within_zone: LINK, across_zones: LINK, clients: LINK, ..plan.links };
         plan.nodes.iter_mut().for_each(|node| node.drift_ppm = 0);

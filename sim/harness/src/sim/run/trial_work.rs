@@ -148,10 +148,9 @@ impl Shared {
     ) -> Result<bool, String> {
         let Some(attempt) = &job.in_trial else { return (job.run)().await.map(|()| true) };
         let (deadline, mut pause) = (time::now() + self.ready_within, RETRY_PAUSE);
-        let is_preempted = self.plan().testing.is_none_or(|testing| !testing.plain_scripts);
         let mut failures = 0;
         loop {
-            let result = attempt(is_preempted).await;
+            let result = attempt().await;
             let has_passed = result.as_ref().is_ok_and(|stated| !stated.is_violation());
             if has_passed {
                 exempt(job, "recovering", failures);

@@ -188,7 +188,7 @@ impl Shared {
     /// Runs a suite once under faults. A failure counts only if no fault has begun by its end.
     async fn attempt_suite(&self, job: &Job) {
         let Some(run) = &job.in_trial else { return };
-        match run(true).await {
+        match run().await {
             Ok(stated) if !stated.is_violation() || !is_disturbed() => event::observe(|| stated),
             Err(_) if !is_disturbed() => lock(&self.attempts).push((job.name.clone(), false)),
             Ok(_) | Err(_) => exempt(job, "disturbed", 1),

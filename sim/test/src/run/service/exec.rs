@@ -17,16 +17,6 @@ use crate::run::assertions::tapped;
 /// Picks the lines of stdout that are replies.
 type IsReply = fn(&[u8]) -> bool;
 
-/// How a program runs. In a service, its threads are preempted in any case.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::run) enum Manner {
-    Preempted,
-    /// Each thread runs until it waits.
-    Plain,
-    /// The same, and the harness relays its connections.
-    Marked(Mark),
-}
-
 /// Asks a replica to start a command.
 pub(super) struct Order {
     caller: Caller,
@@ -37,19 +27,18 @@ pub(super) struct Order {
 
 /// `None`: its service is down. This waits while that is paused.
 pub(in crate::run) async fn start(runner: &Runner, is_reply: Option<IsReply>) -> Option<Child> {
-    start_as(runner, is_reply, Manner::Preempted).await
+    start_marked(runner, is_reply, None).await
 }
 
-/// Like [`start`], in another `manner`.
-pub(in crate::run) async fn start_as(
+/// Like [`start`]. With a `mark`, the harness relays the connections of the program.
+pub(in crate::run) async fn start_marked(
     runner: &Runner,
     is_reply: Option<IsReply>,
-    manner: Manner,
+    mark: Option<Mark>,
 ) -> Option<Child> {
-    let mark = if let Manner::Marked(mark) = manner { Some(mark) } else { None };
     let ((place, index), caller) = match runner {
         // A stall of a test would look like a wait for the services.
-        Runner::Own(program) if manner != Manner::Preempted => {
+        Runner::Own(program) if mark.is_some() => {
             return Some(Child::marked(tapped(program).without_preemption(), is_reply, mark));
         }
         Runner::Own(program) => return Some(Child::start(tapped(program), is_reply)),

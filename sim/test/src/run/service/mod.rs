@@ -17,7 +17,7 @@ use starling_harness::{Fault, Sim};
 use super::deploy;
 use crate::file::File;
 use crate::file::service::{Restart, Service};
-pub(super) use exec::{Manner, start, start_as};
+pub(super) use exec::{start, start_marked};
 use process::{Process, now};
 pub(super) use state::probe;
 use state::state;
