@@ -77,7 +77,7 @@ def explore_page(page: Page) -> None:
     command = ["cargo", "starling-test", "-f", str(folder), "explore", "--mutant", "claims-first"]
     subprocess.run(command, cwd=ROOT, check=False)
     page.goto((folder / "target/sim-failures/explore.html").as_uri())
-    page.locator("li.wrong").last.evaluate("e => e.scrollIntoView({block: 'end'})")
+    page.locator("li.wrong").first.evaluate("e => e.scrollIntoView({block: 'center'})")
     page.locator("ol.sequence").screenshot(path=ROOT / "sim/docs/explore.png")
 
 
