@@ -9,8 +9,8 @@
 //!
 //! The last fault of such a class is tried, since most locks are held by then and most reads can be
 //! stale. But code handles the error of each read in its own way. So outside of transactions each
-//! read keeps a reset, and in HTTP also its timeouts and statuses. A message that is cut short is in
-//! no class, nor is a call on a disk.
+//! read keeps a reset, and in HTTP also its timeouts and statuses. A message that is cut short is
+//! in no class, nor is a call on a disk.
 //!
 //! A race is tried at each gap between two steps of a machine. A response and the next message of
 //! its receiver are the two ends of one gap.

@@ -10,7 +10,9 @@ from urllib.error import HTTPError
 from urllib.request import urlopen
 
 orders = set()
-context = ssl.create_default_context(cafile=os.environ.get("LIST")) if "mock" not in sys.argv else None
+context = None
+if "mock" not in sys.argv:
+    context = ssl.create_default_context(cafile=os.environ.get("LIST"))
 
 
 def call(url, data=None):
@@ -43,7 +45,8 @@ def app(path):
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         status, body = {"mock": mock, "app": app}[sys.argv[1]](self.path)
-        self.wfile.write(f"HTTP/1.0 {status} X\r\nContent-Length: {len(str(body))}\r\n\r\n{body}".encode())
+        head = f"HTTP/1.0 {status} X\r\nContent-Length: {len(str(body))}\r\n\r\n"
+        self.wfile.write(f"{head}{body}".encode())
 
     def do_POST(self):
         self.do_GET()

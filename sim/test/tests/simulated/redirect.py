@@ -13,7 +13,8 @@ class Handler(BaseHTTPRequestHandler):
             self.send_header("Set-Cookie", "session=1")
         else:
             has = [name in self.headers for name in ("Authorization", "Cookie")]
-            self.send_response(200 if has == [self.path == "/with", self.path != "/without"] else 400)
+            expected = [self.path == "/with", self.path != "/without"]
+            self.send_response(200 if has == expected else 400)
         self.send_header("Content-Length", "0")
         self.end_headers()
 

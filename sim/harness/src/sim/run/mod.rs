@@ -25,6 +25,7 @@ use self::phases::Running;
 use self::servers::equip;
 use self::verdict::Checked;
 use crate::machine::NodeNo;
+use crate::plan::rows::Fault;
 use crate::report::Verdict;
 use crate::run::decode::Detector;
 use crate::run::{self, Course, Extras, lock};
@@ -101,7 +102,7 @@ pub(super) fn run(
     let (inside, limits) = (Arc::clone(&shared), Limits::of(sim, plan));
     // HTTP/2 can only be read from the first bytes of a connection on, which may be in the start.
     let follows_connections =
-        plan.decoders > 0 && sim.faults.names().contains(&crate::Fault::HttpError.name());
+        plan.decoders > 0 && sim.faults.names().contains(&Fault::HttpError.name());
     let mut run = run::run_with(plan, extras, shared.clone(), (keeping, &[]), move |cluster, _| {
         equip(&inside, cluster);
         lock(&cluster.steps).decoding = run::decode::reader::Settings {
