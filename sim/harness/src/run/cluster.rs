@@ -11,6 +11,7 @@ use starling_world::time::Instant;
 use starling_world::{clock, machine, task, time, trace};
 use tokio::sync::{mpsc, oneshot};
 
+use super::decode::Detector;
 use super::decode::names::without_query;
 use super::faults::Overtaking;
 use super::steps::Steps;
@@ -48,6 +49,12 @@ pub trait Servers: Send + Sync + 'static {
     /// The time in which all nodes must be ready.
     fn ready_within(&self) -> Duration {
         Duration::from_millis(READY_MS)
+    }
+
+    /// What decodes the protocols of the nodes, for the names of their steps.
+    #[doc(hidden)]
+    fn detector(&self) -> Option<Detector> {
+        None
     }
 
     /// True if `node` may get an HTTP request twice. `request` is its method and its path.
@@ -130,6 +137,8 @@ impl Cluster {
         let (exits, exited) = mpsc::unbounded_channel();
         let states = Mutex::new(nodes.iter().map(|_| NodeState::default()).collect());
         let down_log = Mutex::default();
+        let mut steps = Steps::default();
+        steps.decoding.detector = servers.detector();
         let cluster = Arc::new(Self {
             stage,
             servers,
@@ -141,7 +150,7 @@ impl Cluster {
             exits,
             overseer: OnceLock::new(),
             faults: Mutex::default(),
-            steps: Mutex::default(),
+            steps: Mutex::new(steps),
             overtaking: Mutex::default(),
         });
         link::set_default(spec(cluster.stage.links.clients));

@@ -105,11 +105,8 @@ pub(super) fn run(
         plan.decoders > 0 && sim.faults.names().contains(&Fault::HttpError.name());
     let mut run = run::run_with(plan, extras, shared.clone(), (keeping, &[]), move |cluster, _| {
         equip(&inside, cluster);
-        lock(&cluster.steps).decoding = run::decode::reader::Settings {
-            detector: inside.detector,
-            edition: inside.plan().decoders,
-            skips_large: inside.plan().testing.is_some(),
-        };
+        lock(&cluster.steps).decoding.edition = inside.plan().decoders;
+        lock(&cluster.steps).decoding.skips_large = inside.plan().testing.is_some();
         if follows_connections {
             starling_world::tap::set(cluster.clone());
         }

@@ -14,6 +14,7 @@ use starling_world::{fs, machine, signal, task, time};
 
 use super::Shared;
 use crate::machine::NodeNo;
+use crate::run::decode::Detector;
 use crate::run::{BoxFuture, Cluster, Probe, Servers, address, lock};
 use crate::sim::describe::job::Attempt;
 use crate::sim::describe::role::{FileSystem, Server};
@@ -106,6 +107,10 @@ impl Servers for Shared {
 
     fn ready_within(&self) -> Duration {
         self.ready_within
+    }
+
+    fn detector(&self) -> Option<Detector> {
+        self.detector
     }
 
     fn is_repeatable(&self, node: NodeNo, request: &str) -> bool {
