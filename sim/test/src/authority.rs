@@ -5,13 +5,13 @@
 
 use std::sync::LazyLock;
 
+use p256::ecdsa::{self, signature::Signer as _};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, KeyIdMethod,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SerialNumber, SignatureAlgorithm,
     SigningKey, date_time_ymd,
 };
 use sha1::{Digest as _, Sha1};
-use starling_cryptography::P256Key;
 
 const NAME: &str = "starling simulation";
 
@@ -21,9 +21,10 @@ pub(crate) static CERTIFICATE: LazyLock<Vec<u8>> = LazyLock::new(|| {
     certificate.expect("its fields are constants").der().to_vec()
 });
 
-/// All clients accept ECDSA with P-256, which is not so for Ed25519.
+/// All clients accept ECDSA with P-256, which is not so for Ed25519. The crate `p256` signs
+/// without randomness, so a certificate always has the same bytes.
 struct Key {
-    signing: P256Key,
+    signing: ecdsa::SigningKey,
     public: Vec<u8>,
 }
 
@@ -36,7 +37,7 @@ pub(crate) fn hashed_name() -> String {
     format!("{:08x}.0", u32::from_le_bytes([hash[0], hash[1], hash[2], hash[3]]))
 }
 
-/// A certificate for the host `name` in DER, and its private key in PKCS #8.
+/// A certificate for the host `name` in DER, and its private key in SEC 1.
 #[cfg(all(madsim, target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 pub(crate) fn issue(name: &str) -> Result<(Vec<u8>, Vec<u8>), rcgen::Error> {
     let (key, mut params) = (Key::new(2), params("starling mock", name));
@@ -45,7 +46,11 @@ pub(crate) fn issue(name: &str) -> Result<(Vec<u8>, Vec<u8>), rcgen::Error> {
     params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
     params.use_authority_key_identifier_extension = true;
     let issuer = rcgen::Issuer::new(own_params(), Key::of_authority());
-    Ok((params.signed_by(&key, &issuer)?.der().to_vec(), key.signing.pkcs8()))
+    // RFC 5915 puts a version before the scalar, and the name of the curve behind it.
+    let version = b"\x30\x31\x02\x01\x01\x04\x20";
+    let curve = b"\xa0\x0a\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07";
+    let private = [&version[..], &key.signing.to_bytes(), curve].concat();
+    Ok((params.signed_by(&key, &issuer)?.der().to_vec(), private))
 }
 
 fn own_params() -> CertificateParams {
@@ -68,8 +73,9 @@ fn params(subject: &str, id: &str) -> CertificateParams {
 
 impl Key {
     fn new(byte: u8) -> Self {
-        let signing = P256Key::new(&[byte; 32]).expect("it is below the order of the group");
-        Self { public: signing.public(), signing }
+        let signing =
+            ecdsa::SigningKey::from_slice(&[byte; 32]).expect("it is below the order of the group");
+        Self { public: signing.verifying_key().to_sec1_point(false).as_bytes().to_vec(), signing }
     }
 
     fn of_authority() -> Self {
@@ -89,6 +95,7 @@ impl PublicKeyData for Key {
 
 impl SigningKey for Key {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rcgen::Error> {
-        Ok(self.signing.sign(message))
+        let signature: ecdsa::Signature = self.signing.sign(message);
+        Ok(signature.to_der().as_bytes().to_vec())
     }
 }

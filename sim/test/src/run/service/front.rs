@@ -13,7 +13,7 @@ use std::io;
 use std::sync::Arc;
 
 use rustls::ServerConfig;
-use rustls::pki_types::PrivatePkcs8KeyDer;
+use rustls::pki_types::PrivateSec1KeyDer;
 use rustls::server::{Acceptor, NoServerSessionStorage};
 use starling_world::net::TcpStream;
 use starling_world::net::divert::Diverted;
@@ -117,7 +117,7 @@ fn config_for(host: &str) -> io::Result<Arc<ServerConfig>> {
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
         .with_no_client_auth()
-        .with_single_cert(vec![certificate.into()], PrivatePkcs8KeyDer::from(key).into())
+        .with_single_cert(vec![certificate.into()], PrivateSec1KeyDer::from(key).into())
         .map_err(io::Error::other)?;
     // Most mocks know only HTTP/1. A client of gRPC offers only HTTP/2.
     config.alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec(), b"http/1.0".to_vec()];
