@@ -26,6 +26,13 @@ fn each_story_holds_with_each_fault_at_each_step() {
     test.args(["--skip", "each_story", "--nocapture"]).current_dir(&folder);
     let output = test.env("STARLING_SIM", "explore").output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
-    let passes = |line: &&str| line.contains(" 0 left out;") && line.ends_with("; none fails");
-    assert_eq!(text.lines().filter(passes).count(), 3, "{text}");
+    let verdicts: Vec<&str> = text.lines().filter(|line| line.ends_with("; none fails")).collect();
+    assert_eq!(verdicts.len(), 3, "{text}");
+    for verdict in verdicts {
+        // A fault may only be left out for another one of its class.
+        let before = verdict.split(" left out").next().unwrap();
+        let count = before.rsplit(' ').next().unwrap();
+        let all_represented = format!(" left out ({count} like one that is tried);");
+        assert!(count == "0" || verdict.contains(&all_represented), "{verdict}");
+    }
 }
