@@ -66,8 +66,9 @@ fn the_steps_between_two_effects_come_first_and_those_of_a_cache_last() {
     let line = "BUG=no-transaction ALSO=middleboxes explore -v -j1";
     let text = project.expect(line, 1, &[]);
     let place = |words: &str| tried(&text).iter().position(|one| one.contains(words)).unwrap();
-    assert!(place("before `INCR to`") < place("after `GET opened` took"), "{text}");
-    assert!(place("after `GET opened` took") < place("before `SETEX page`"), "{text}");
+    // The first batch has room for some reads, and forks in the order of time. The last read waits.
+    assert!(place("before `INCR to`") < place("after `GET rate` took"), "{text}");
+    assert!(place("after `GET rate` took") < place("before `SETEX page`"), "{text}");
 }
 
 #[test]
