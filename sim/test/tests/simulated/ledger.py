@@ -37,7 +37,7 @@ def move():
             raise
         db, is_open = Database(), False
     if not is_open:
-        db.ask("MSET", "opened", "1", "from", "0")
+        db.ask("MSET" if BUG == "error-is-absence" else "MSETNX", "opened", "1", "from", "0")
     for key in "limit", "fee", "rate":
         db.ask("GET", key)
     if BUG == "no-transaction":
