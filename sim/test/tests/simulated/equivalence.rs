@@ -61,6 +61,35 @@ fn each_mistake_is_found_with_the_faults_that_are_left() {
 }
 
 #[test]
+fn one_race_stands_for_both_ends_of_a_gap_only_if_the_work_is_brief() {
+    let project = Project::new(
+        "
+services:
+  db: { command: busybox httpd -f -h /app, ready: 80, trusted: true, faults: none }
+  app: { command: busybox httpd -f -h /app, ready: 80 }
+scripts:
+  test: busybox wget -qO- app/cgi-bin/work
+faults: [overtaking]",
+    );
+    if needs::BUSYBOX.is_missing() {
+        return;
+    }
+    project.write("a", "");
+    project.write("b", "");
+    for (pause, can_be_brief) in [("0", true), ("0.3", false)] {
+        let reads = "busybox wget -qO- db/a db/b";
+        project.write("cgi-bin/work", &format!("#!/bin/sh\n{reads}; sleep {pause}; echo; echo"));
+        project.shell("chmod +x cgi-bin/*");
+        // Stalls of threads make the work of some seeds long.
+        let has_class = |seed| {
+            let text = project.expect(&format!("explore --seed {seed}"), 0, &[]);
+            text.contains("like one that is tried)")
+        };
+        assert_eq!((1..=5).any(has_class), can_be_brief, "{pause}");
+    }
+}
+
+#[test]
 fn the_steps_between_two_effects_come_first_and_those_of_a_cache_last() {
     let Some(project) = ledger() else { return };
     let line = "BUG=no-transaction ALSO=middleboxes explore -v -j1";
