@@ -83,6 +83,7 @@ needs! {
         on_path("nginx").or_else(|| file("/usr/sbin/nginx"));
     PROMETHEUS = "Prometheus", "prometheus", "the dashboard's queries", on_path("prometheus");
     FAKETIME = "faketime", "faketime", "processes with wrong clocks", on_path("faketime");
+    TRACER = "strace", "strace", "a guard of a lock that is slow to start", on_path("strace");
 }
 
 needs! {

@@ -35,6 +35,9 @@ const NOT_FOUND: u8 = 127;
 /// How long `starling lock` waits for processes to die of SIGKILL.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Time between two looks at whether the command may start. The first one usually says so.
+const START_TICK: Duration = Duration::from_millis(1);
+
 /// The processes that `starling lock` starts from its own program.
 #[derive(Debug, clap::Subcommand)]
 pub(in crate::cli) enum Stage {
@@ -197,11 +200,13 @@ fn watch(orders: u32, grace: Duration, close: bool, command: &[OsString]) -> io:
     }
     let guard = process::getpid().as_raw_nonzero().to_string();
     let (pid, mut holders) = Holders::spawn(stage(&["exec", &guard], command)?, close)?;
+    // The group may have got these before the command was in it. Later ones reach it directly.
+    for signal in own_signals.pending() {
+        listener::send(signal, pid);
+    }
     // The command has the old group. A Ctrl-Z or SIGKILL for that must not reach the guard. With
     // the guard in the same session, the command's exit could orphan the group, and hang it up.
     process::setsid()?;
-    // The group got these before the command was in it.
-    own_signals.pending().into_iter().for_each(|signal| listener::send(signal, pid));
     let (mut code, mut kill_at, mut was_killed) = (None, None, false);
     loop {
         match process::wait(WaitOptions::NOHANG) {
@@ -273,8 +278,17 @@ fn exec(guard: i32, command: &[OsString]) -> io::Result<u8> {
         // `main` has turned them off for this program. It fails on kernels without huge pages.
         rustix::thread::disable_transparent_huge_pages(false).unwrap_or_default();
     }
-    if Pid::as_raw(process::getppid()) != guard {
-        return Ok(LOST);
+    // While the guard is in this group, it passes on signals that may have come here too. This
+    // stage dies of the first, but the command could handle both.
+    loop {
+        let Some(parent) = process::getppid().filter(|pid| pid.as_raw_nonzero().get() == guard)
+        else {
+            return Ok(LOST);
+        };
+        if tree::group(parent).is_none_or(|group| Some(group) != tree::group(process::getpid())) {
+            break;
+        }
+        std::thread::sleep(START_TICK);
     }
     Err(Command::new(&command[0]).args(&command[1..]).exec())
 }

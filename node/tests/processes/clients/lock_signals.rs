@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use starling::runtime::task;
+use starling_tests::needs;
 
 use super::actors::{cluster, store, urls};
 
@@ -56,7 +57,8 @@ fn each_signal_to_each_receiver_reaches_each_job_once() {
                 [Receiver::Lock, Receiver::Group, Receiver::Program, Receiver::Unit, Receiver::Job]
             {
                 for job in [Job::Handles, Job::Detached, Job::Dies] {
-                    let count = deliveries(&program, &urls, signal, receiver, job);
+                    let count =
+                        deliveries(Command::new(&program), &program, &urls, signal, receiver, job);
                     // Outside of the group, nothing tells that the job has got it already.
                     let may_double = matches!((receiver, job), (Receiver::Unit, Job::Detached));
                     if count != 1 && !(count == 2 && may_double) {
@@ -71,8 +73,35 @@ fn each_signal_to_each_receiver_reaches_each_job_once() {
     .unwrap();
 }
 
-/// How often the job gets the signal. Returns once all its processes have ended.
-fn deliveries(program: &Path, urls: &str, signal: Signal, receiver: Receiver, job: Job) -> usize {
+#[test]
+fn a_guard_that_is_slow_to_start_doubles_no_signal() {
+    let Some(strace) = needs::TRACER.find() else { return };
+    task::block_on(1, async {
+        let node = cluster(1).await;
+        let program = Path::new(env!("CARGO_BIN_EXE_starling")).canonicalize().unwrap();
+        for receiver in [Receiver::Group, Receiver::Program] {
+            // The tracer leaves the group, and `starling lock` keeps the id of the child.
+            let mut slow = Command::new(&strace);
+            slow.args(["-DDD", "-f", "-o", "/dev/null", "-e", "trace=setsid"]);
+            slow.args(["-e", "inject=setsid:delay_enter=300000"]).arg(&program);
+            let urls = urls(&node);
+            let count = deliveries(slow, &program, &urls, Signal::ALARM, receiver, Job::Handles);
+            assert_eq!(count, 1, "{receiver:?}");
+        }
+    })
+    .unwrap();
+}
+
+/// How often the job gets the signal. `command` starts `program`. Returns once all processes of
+/// the job have ended.
+fn deliveries(
+    mut command: Command,
+    program: &Path,
+    urls: &str,
+    signal: Signal,
+    receiver: Receiver,
+    job: Job,
+) -> usize {
     let number = signal.as_raw();
     let setup = match job {
         Job::Handles | Job::Detached => format!("trap 'echo got' {number}"),
@@ -82,7 +111,6 @@ fn deliveries(program: &Path, urls: &str, signal: Signal, receiver: Receiver, jo
         "{setup}; trap 'echo mark' USR2; trap end=1 WINCH; echo $$
                  until [ $end ]; do sleep 0.02 & wait $!; done"
     );
-    let mut command = Command::new(program);
     command.args(["lock", "cas", "k", "--node", urls, "--"]).process_group(0);
     command.args(matches!(job, Job::Detached).then_some("setsid")).args(["sh", "-c", &script]);
     let mut child = command.stderr(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
