@@ -188,7 +188,7 @@ fn imports_of_the_guest_kernel_only_go_down() {
 /// The modules of the harness, from the bottom up. Each imports only from earlier rows.
 const HARNESS_LAYERS: &[&str] = &[
     "dice machine catalog",
-    "text symptom output confinement fault_kinds",
+    "text program_output output confinement fault_kinds",
     "effect host twins",
     "plan",
     "report",

@@ -156,9 +156,9 @@ impl Subject for Store {
 
     /// Keeps only the requests for the key that `failure` names.
     fn focus(&self, plan: &AnyPlan, failure: &Report) -> Option<AnyPlan> {
-        let first = failure.explanation.lines().next()?;
+        let key = failure.findings().first()?.key.as_ref()?;
         let mut focused = plan.cluster()?.clone();
-        focused.operations.retain(|op| first.contains(&format!("] key {}: ", op.key)));
+        focused.operations.retain(|op| op.key == *key);
         (!focused.operations.is_empty() && focused.check().is_ok())
             .then_some(AnyPlan::Cluster(focused))
     }

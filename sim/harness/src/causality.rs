@@ -14,7 +14,6 @@ use crate::output::Status;
 use crate::page::causality::{Causality, Rise};
 use crate::page::{Story, seconds};
 use crate::plan::{Plan, Reseed};
-use crate::report::Report;
 use crate::runner::{Runner, SearchError};
 use crate::subject::Subject;
 use crate::sweep::trunk::Trunk;
@@ -48,7 +47,6 @@ impl<S: Subject> Runner<'_, S> {
             return Ok(Causality { about: about.to_owned(), ..Causality::default() });
         };
         let run = Original::new(plan, story, start_ns);
-        let symptom = |report: &Report| (report.symptom(), self.subject.symptom(report));
         let (began, mut status) = (Instant::now(), Status::default());
         let mut moments = BTreeMap::from([(run.end_ns, (1 << FUTURES) - 1)]);
         let mut about = format!(
@@ -72,7 +70,7 @@ impl<S: Subject> Runner<'_, S> {
                 plans.collect::<Result<_, _>>()?,
                 jobs,
             )?;
-            let alike = reports.iter().map(|report| symptom(report) == symptom(&story.report));
+            let alike = reports.iter().map(|report| self.is_same_failure(report, &story.report));
             moments.insert(at_ns, alike.fold(0, |bits, is_alike| bits << 1 | u32::from(is_alike)));
         }
         status.clear();

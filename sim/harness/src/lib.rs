@@ -33,7 +33,7 @@
 //! | modules | what they are |
 //! |---|---|
 //! | [`dice`], [`machine`], `catalog` | seeded RNGs; the names of machines, invariants, mutants |
-//! | `text`, `symptom`, [`output`], `confinement` | words, printing, and a hook for sandboxes |
+//! | `text`, `program_output`, [`output`], `confinement` | words, printing, a hook for sandboxes |
 //! | [`effect`], `host`, [`twins`] | what faults did; the real machine; the determinism check |
 //! | [`plan`] | the parts that all plans have: machines, links, faults |
 //! | [`report`] | the result of one run |
@@ -67,6 +67,7 @@ pub mod mutants;
 pub mod output;
 pub mod page;
 pub mod plan;
+mod program_output;
 pub mod report;
 #[cfg(madsim)]
 pub mod run;
@@ -77,7 +78,6 @@ mod sim;
 pub mod subject;
 mod summary;
 pub mod sweep;
-mod symptom;
 pub mod testing;
 mod text;
 pub mod twins;
@@ -112,7 +112,9 @@ pub mod internal {
     pub use crate::plan::aim::Aim;
     pub use crate::plan::date::Date;
     pub use crate::plan::step::{Class, Step, grpc_status};
+    pub use crate::program_output::{is_stack_frame, severity};
     pub use crate::report::damage::Damage;
+    pub use crate::report::finding::Attempted;
     pub use crate::report::steps::{Effect, Medium};
     #[cfg(madsim)]
     pub use crate::run::decode::names::{is_tls, name_of, without_query};
@@ -134,7 +136,6 @@ pub mod internal {
     pub use crate::sim::run::orchestrator::{is_disturbed, is_out_of_rotation, note_disturbance};
     pub use crate::summary::tolerated::KnownFailure;
     pub use crate::sweep::watch::tell_early;
-    pub use crate::symptom::{is_stack_frame, last_error};
     #[cfg(madsim)]
     pub use crate::text::as_text;
 }

@@ -28,6 +28,11 @@ pub(crate) enum SearchError {
 }
 
 impl<S: Subject> Runner<'_, S> {
+    /// True if both reports show the same failure, also by the subject's own symptom.
+    pub(crate) fn is_same_failure(&self, one: &Report, other: &Report) -> bool {
+        one.fails_like(other) && self.subject.symptom(one) == self.subject.symptom(other)
+    }
+
     /// Runs `plan` in this process. A panic is a verdict.
     pub(crate) fn run(&self, plan: &S::Plan, keeping: Keeping) -> (Report, Vec<String>) {
         crate::confinement::enter(None);

@@ -103,7 +103,7 @@ pub trait Subject: Sync {
         Vec::new()
     }
 
-    /// What shrinking must keep of a failure, beside its verdict and its check.
+    /// What shrinking must keep of a failure, beside the symptom of its findings.
     #[doc(hidden)]
     fn symptom(&self, _failure: &Report) -> String {
         String::new()

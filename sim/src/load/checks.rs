@@ -95,8 +95,5 @@ fn record(report: &mut Report, check: Check, holds: bool, why: &str) {
     }
     report.verdict = if check.is_liveness { Verdict::Liveness } else { Verdict::Safety };
     report.violated.insert(check.point, oracle::name(check.point).to_owned());
-    if !report.explanation.is_empty() {
-        report.explanation.push('\n');
-    }
-    report.explanation += &format!("[{}] {why}.", check.label());
+    report.set_findings([report.findings(), &[check.finding(format!("{why}."))]].concat());
 }

@@ -72,7 +72,8 @@ fn execute(plan: &LoadPlan, course: Course, keeping: Keeping) -> LoadRun {
     let lines = if has_lines { run.lines(|_| None) } else { Vec::new() };
     let (mut report, measured) = (run.report, run.evidence.unwrap_or_default());
     if !run.stuck.is_empty() {
-        (report.verdict, report.explanation) = (Verdict::Liveness, run.stuck.join("\n"));
+        report.verdict = Verdict::Liveness;
+        report.set_findings(run.late);
     }
     // These runs are long, and their checks are blind to other mutants.
     report.mutants.retain(|name| mutants::needs_load(name));

@@ -36,7 +36,7 @@ fn each_backlog_may_vary_but_not_keep_growing() {
         let all = |n| Backlogs { dead_keys: n, hints: n, memory_bytes: n, disk_bytes: n };
         let backlogs = [(NodeNo(1), samples.map(all).to_vec())].into();
         let measured = Measurements { backlogs, ..Measurements::default() };
-        explain(|report| checks::check_backlogs(&measured, report)).lines().count()
+        explain(|report| checks::check_backlogs(&measured, report)).matches('[').count()
     };
     assert_eq!(findings([1_000, 1_320]), 0);
     assert_eq!(findings([1_000, 1_321]), 2);

@@ -11,7 +11,7 @@
 //! had a fault. Tokens expire by that clock.
 
 use super::story::seconds;
-use super::{Check, Ledger, Violation};
+use super::{Check, Ledger};
 use crate::history::Effect;
 use crate::machine::NodeNo;
 use crate::observed::Observed;
@@ -47,11 +47,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
                  its token ({token:?}) {why}.",
                 seconds(probe.end_ns)
             );
-            let (ops, story) = Default::default();
-            found.report(
-                ACCESS_CONTROL,
-                Violation { point: 13, key: None, ops, explanation, story },
-            );
+            found.report_at(ACCESS_CONTROL, probe.end_ns, explanation);
         }
     }
 }

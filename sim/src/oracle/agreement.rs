@@ -23,7 +23,6 @@
 
 use std::collections::BTreeMap;
 
-use super::Violation;
 use super::disaster;
 use super::old_ring::{LEARNED_NS, is_unaware, was_calm};
 use super::steps::first_of;
@@ -58,10 +57,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
 
 fn report(found: &mut Ledger, check: Check, problem: Option<String>) {
     let Some(explanation) = problem else { return };
-    found.report(
-        check,
-        Violation { point: 10, key: None, ops: Vec::new(), explanation, story: Vec::new() },
-    );
+    found.report_words(check, explanation);
 }
 
 /// Two rings with the same number.

@@ -7,7 +7,7 @@
 //! the asked node, since that machine was suspended. A pause does not stop the clock.
 
 use super::story::seconds;
-use super::{Check, Ledger, Violation};
+use super::{Check, Ledger};
 use crate::history::KeyInfo;
 use crate::machine::NodeNo;
 use crate::observed::Observed;
@@ -44,8 +44,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
                  {from} to {to}.",
                 wait.owner, wait.holder
             );
-            let (ops, story) = Default::default();
-            found.report(check, Violation { point: 7, key: None, ops, explanation, story });
+            found.report_words(check, explanation);
         }
     }
 }

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use super::Violation;
 use super::story::seconds;
 use crate::history::Sample;
 use crate::observed::{Leftover, Observed};
@@ -26,10 +25,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     found.count_many(AT_REST, None, evidence.leftovers.len() as u64);
     for Leftover { node, what, count } in evidence.leftovers.iter().filter(|one| one.count > 0) {
         let explanation = format!("at rest, {node} still counts {count} {what}.");
-        found.report(
-            AT_REST,
-            Violation { point: 12, key: None, ops: Vec::new(), explanation, story: Vec::new() },
-        );
+        found.report_words(AT_REST, explanation);
     }
     found.count_many(BOUNDS, None, evidence.samples.len() as u64);
     let mut over: BTreeMap<_, Vec<&Sample>> = BTreeMap::new();
@@ -51,9 +47,6 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
             seconds(worst.at_ns),
             worst.bound,
         );
-        found.report(
-            BOUNDS,
-            Violation { point: 12, key: None, ops: Vec::new(), explanation, story: Vec::new() },
-        );
+        found.report_words(BOUNDS, explanation);
     }
 }

@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Check, Ledger, Violation};
+use super::{Check, Ledger};
 use crate::observed::Observed;
 use crate::observed::operator::BucketProbe;
 
@@ -29,8 +29,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     let failed = (!probe.is_complete).then(|| failed.to_owned());
     if let Some(explanation) = failed.or_else(|| wrong_count(probe)).or_else(|| wrong_prefix(probe))
     {
-        let (ops, story) = Default::default();
-        found.report(BUCKET_COUNT, Violation { point: 6, key: None, ops, explanation, story });
+        found.report_words(BUCKET_COUNT, explanation);
     }
 }
 

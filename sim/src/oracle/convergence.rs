@@ -20,7 +20,6 @@
 use starling::domain::codec::Decoder;
 use starling::domain::object::{Content, Object, Sibling};
 
-use super::Violation;
 use super::story::{Story, answer};
 use crate::history::{FinalState, Outcome, ReplicaCopy};
 use crate::observed::Observed;
@@ -103,8 +102,7 @@ fn probes(evidence: &Observed, found: &mut Ledger) {
         };
         found.count(check, None);
         if let Some(explanation) = problem {
-            let (ops, story) = (Vec::new(), Vec::new());
-            found.report(check, Violation { point: 3, key: None, ops, explanation, story });
+            found.report_words(check, explanation);
         }
     }
     if evidence.rules.no_exchanges {

@@ -18,7 +18,7 @@
 
 use super::steps::first_of;
 use super::story::seconds;
-use super::{Check, Ledger, Violation};
+use super::{Check, Ledger};
 use crate::history::Effect;
 use crate::observed::Observed;
 use crate::observed::core::{Awaited, Core, Missed, Wait};
@@ -65,11 +65,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
         }
         if let Some(wrong) = late.or_else(|| unhinted(evidence, core, wait)) {
             let explanation = format!("{wrong}. {}", circumstances(core));
-            let (ops, story) = (Vec::new(), Vec::new());
-            found.report(
-                check,
-                Violation { point: check.point, key: None, ops, explanation, story },
-            );
+            found.report_at(check, at_ns, explanation);
         } else if at_ns > wait.from_ns + wait.bound_ns {
             found.count_late(check);
         }

@@ -5,7 +5,7 @@
 //! more than a few syncs. The cluster is healed, so there are no exemptions.
 
 use super::story::seconds;
-use super::{Check, Ledger, Violation};
+use super::{Check, Ledger};
 use crate::observed::Observed;
 use crate::observed::crowd::Request;
 
@@ -31,7 +31,6 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
              to {to}. Other clients used that key too, and some gave up.",
             wanted[0]
         );
-        let (ops, story) = (Vec::new(), Vec::new());
-        found.report(CROWD, Violation { point: CROWD.point, key: None, ops, explanation, story });
+        found.report_words(CROWD, explanation);
     }
 }

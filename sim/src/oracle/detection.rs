@@ -44,8 +44,6 @@ mod outages;
 
 use std::collections::BTreeSet;
 
-use super::Violation;
-
 use super::story::seconds;
 use crate::history::{
     Belief, Disturbance, Effect, Ending, Fault, Health, Membership, Process, Target,
@@ -143,7 +141,11 @@ impl Watch<'_> {
                 for observer in self.running(span).filter(|observer| observer.node != node) {
                     if self.is_unaware(observer, node, span.to_ns) && unaware.insert(observer.node)
                     {
-                        found.report(FOUND, self.accuse_unaware(observer, node, dead, span));
+                        found.report_at(
+                            FOUND,
+                            span.to_ns,
+                            self.accuse_unaware(observer, node, dead, span),
+                        );
                     }
                 }
             }
@@ -224,14 +226,8 @@ impl Watch<'_> {
         self.knew(observer, node, at_ns) && !last.is_some_and(|belief| is_gone(belief.state))
     }
 
-    fn accuse_unaware(
-        &self,
-        observer: &Process,
-        node: NodeNo,
-        dead: Span,
-        span: Span,
-    ) -> Violation {
-        violation(format!(
+    fn accuse_unaware(&self, observer: &Process, node: NodeNo, dead: Span, span: Span) -> String {
+        format!(
             "{node} is dead from {} to {}, and {} does not take it for down by {}, though nothing \
              could hide that from {} on and the bound is {}.{}",
             seconds(dead.from_ns),
@@ -241,7 +237,7 @@ impl Watch<'_> {
             seconds(span.from_ns),
             seconds(self.membership.down_within_ns),
             self.told(observer, node),
-        ))
+        )
     }
 
     /// Counts the moments at which it would break rule 2 to take a running node for down.
@@ -359,7 +355,7 @@ impl Watch<'_> {
         let bound_ns = bound_ns.min(at_ns - self.known_start_ns(belief).unwrap_or(0));
         let hidden: Vec<String> = hidden.iter().map(NodeNo::to_string).collect();
         let hidden = if hidden.is_empty() { "no node".to_owned() } else { hidden.join(", ") };
-        found.report(MISTAKEN, violation(format!(
+        found.report_at(MISTAKEN, at_ns, format!(
             "{} takes {} for {} at {}, though it has been running and well for {}, and only its \
              links with {hidden} were cut or bad.",
             belief.observer,
@@ -367,7 +363,7 @@ impl Watch<'_> {
             name(belief.state),
             seconds(at_ns),
             seconds(bound_ns),
-        )));
+        ));
     }
 
     /// True if something was wrong with the node itself.
@@ -417,7 +413,7 @@ impl Watch<'_> {
                 if state == Some(Health::Up) {
                     continue;
                 }
-                found.report(ALL_UP, violation(format!(
+                found.report_words(ALL_UP, format!(
                     "at the end, {} takes {} for {}, though both have run since {} and nothing has \
                      been wrong for {}.",
                     observer.node,
@@ -425,7 +421,7 @@ impl Watch<'_> {
                     state.map_or("unknown", name),
                     seconds(observer.start_ns.max(subject.start_ns)),
                     seconds(bound_ns),
-                )));
+                ));
             }
         }
     }
@@ -485,8 +481,4 @@ const fn name(state: Health) -> &'static str {
         Health::Down => "down",
         Health::Stopped => "stopped",
     }
-}
-
-fn violation(explanation: String) -> Violation {
-    Violation { point: 8, key: None, ops: Vec::new(), explanation, story: Vec::new() }
 }

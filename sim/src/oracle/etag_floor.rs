@@ -9,7 +9,7 @@
 
 use super::linearizable::promise_ends;
 use super::story::seconds;
-use super::{Check, Ledger, Violation};
+use super::{Check, Ledger};
 use crate::observed::Observed;
 use crate::observed::registers::{Floor, Got, Request};
 
@@ -23,8 +23,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
         if let (true, Some(problem)) = (found.count(ETAG_FLOOR, ended.map(|(_, why)| why)), problem)
         {
             let explanation = format!("register {key}, at {}: {problem}.", seconds(at_ns));
-            let (ops, story) = Default::default();
-            found.report(ETAG_FLOOR, Violation { point: 14, key: None, ops, explanation, story });
+            found.report_at(ETAG_FLOOR, at_ns, explanation);
         }
     };
     let too_low = |written: u64, imported: u64| {

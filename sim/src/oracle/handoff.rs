@@ -25,7 +25,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Violation;
 use super::steps::{first_of, recovered_ns};
 use super::story::seconds;
 use crate::history::{Effect, Fault, HintChange, HintNote, Hints, KeyIndex, Target};
@@ -50,12 +49,12 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     let holders: BTreeSet<_> = hints.steps.iter().map(|step| (step.holder, step.owner)).collect();
     found.count_many(DRAINED, hints.left.is_none().then_some("run-ended"), holders.len() as u64);
     for left in hints.left.iter().flatten().filter(|left| left.count > 0) {
-        found.report(
+        found.report_words(
             DRAINED,
-            violation(format!(
+            format!(
                 "after healing, {} still holds {} hints for {}, which is up.",
                 left.holder, left.count, left.owner
-            )),
+            ),
         );
     }
     let mut places: BTreeMap<Place, Vec<&HintNote>> = BTreeMap::new();
@@ -84,14 +83,14 @@ impl Case<'_> {
         if !found.count(KEPT, self.may_have_lost(last)) || held || has_ended {
             return;
         }
-        found.report(KEPT, violation(format!(
+        found.report_words(KEPT, format!(
             "{} stored a hint for {} of key {} at {}, and it is gone: it was neither delivered nor \
              expired after that, and is not held.",
             last.holder,
             last.owner,
             self.name(last.key),
             seconds(last.at_ns),
-        )));
+        ));
     }
 
     /// Applies rule 3: the oldest part of what expired was old enough.
@@ -151,9 +150,10 @@ impl Case<'_> {
         if !found.count(AGE, is_older_copy.then_some("disk-lost-data")) || aged_ns >= least_ns {
             return;
         }
-        found.report(
+        found.report_at(
             AGE,
-            violation(format!(
+            step.at_ns,
+            format!(
                 "{} dropped a hint for {} of key {} at {} for its age of {}; it may become {} old.",
                 step.holder,
                 step.owner,
@@ -161,7 +161,7 @@ impl Case<'_> {
                 seconds(step.at_ns),
                 seconds(aged_ns),
                 seconds(self.hints.age_ns),
-            )),
+            ),
         );
     }
 
@@ -207,8 +207,4 @@ pub(super) fn may_be_unsynced(
     let ends = processes.filter(|process| process.node == node).filter_map(|process| process.end);
     let mut times = deaths.map(|d| d.start_ns).chain(ends.map(|(end_ns, _)| end_ns));
     times.any(|at_ns| (from_ns..=synced_ns).contains(&at_ns))
-}
-
-fn violation(explanation: String) -> Violation {
-    Violation { point: 9, key: None, ops: Vec::new(), explanation, story: Vec::new() }
 }

@@ -35,24 +35,45 @@ impl Check {
     /// The name in output: `invariant`, or `invariant/check`.
     #[cfg(madsim)]
     pub(crate) fn label(self) -> String {
-        let invariant = super::name(self.point);
-        if invariant == self.name {
-            invariant.to_owned()
-        } else {
-            format!("{invariant}/{}", self.name)
-        }
+        self.finding(String::new()).label().unwrap_or_default()
     }
+
+    /// A finding of this check. Its words do not tell it from others.
+    #[cfg(madsim)]
+    pub(crate) fn finding(self, text: String) -> starling_harness::report::Finding {
+        let (invariant, mut finding) =
+            (super::name(self.point), starling_harness::report::Finding::new(text));
+        finding.invariant = Some(invariant.to_owned());
+        finding.check = (invariant != self.name).then(|| self.name.to_owned());
+        finding.variant = Some(String::new());
+        finding
+    }
+}
+
+/// A violation, and what its released type has no room for.
+#[derive(Debug)]
+pub(crate) struct Found {
+    pub(crate) check: Check,
+    pub(crate) violation: Violation,
+    /// When it has shown, if its operations do not tell.
+    #[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs make findings"))]
+    pub(crate) at_ns: Option<u64>,
 }
 
 /// The violations and counts of one run.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
-    /// The violations, each with the check that found it.
-    pub(crate) violations: Vec<(Check, Violation)>,
+    pub(crate) violations: Vec<Found>,
     /// The number of cases, by check and by the reason of their exemption; `None`: checked.
     pub(crate) cases: BTreeMap<(Check, Option<&'static str>), u64>,
     /// The checked cases that missed the time of the manual, and were within the plan's grace.
     pub(crate) late: BTreeMap<Check, u64>,
+}
+
+impl Violation {
+    const fn in_words(check: Check, explanation: String) -> Self {
+        Self { point: check.point, key: None, ops: Vec::new(), explanation, story: Vec::new() }
+    }
 }
 
 impl Ledger {
@@ -76,7 +97,18 @@ impl Ledger {
 
     /// Reports a violation. Its case is [counted](Self::count) separately.
     pub(crate) fn report(&mut self, check: Check, violation: Violation) {
-        self.violations.push((check, violation));
+        self.violations.push(Found { check, violation, at_ns: None });
+    }
+
+    /// Reports a violation that concerns no operation, and has shown at this time.
+    pub(crate) fn report_at(&mut self, check: Check, at_ns: u64, explanation: String) {
+        let violation = Violation::in_words(check, explanation);
+        self.violations.push(Found { check, violation, at_ns: Some(at_ns) });
+    }
+
+    /// The same for one that shows only when the run has ended.
+    pub(crate) fn report_words(&mut self, check: Check, explanation: String) {
+        self.report(check, Violation::in_words(check, explanation));
     }
 
     /// The number of cases of the check `name` with this exemption; `None`: the checked ones.

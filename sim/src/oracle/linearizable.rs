@@ -122,7 +122,7 @@ fn check_calls(calls: &[Call<Op, Response>], requests: &[&Request], found: &mut 
     }
     if let Some(violation) = checked.violation {
         let last = violation.calls.first().map_or(0, |place| calls[*place].id as usize);
-        found.report(LINEARIZABILITY, told(requests, last, &violation.text));
+        report(found, LINEARIZABILITY, requests, last, &violation.text);
     }
 }
 
@@ -283,8 +283,14 @@ fn calls(
     calls
 }
 
-/// A violation that ends with the request at the place `last`.
-pub(super) fn told(requests: &[&Request], last: usize, text: &str) -> Violation {
+/// Reports a violation that ends with the request at the place `last`.
+pub(super) fn report(
+    found: &mut Ledger,
+    check: Check,
+    requests: &[&Request],
+    last: usize,
+    text: &str,
+) {
     let line = |(place, request): (usize, &&Request)| {
         let Request { client, node, asked, got, start_ns, end_ns, .. } = **request;
         let (from, took) = (seconds(start_ns), seconds(end_ns - start_ns));
@@ -294,7 +300,8 @@ pub(super) fn told(requests: &[&Request], last: usize, text: &str) -> Violation 
     let lines = requests.iter().enumerate().skip(last.saturating_sub(STORY_MAX));
     let story = lines.take_while(|(_, request)| request.start_ns <= end_ns).map(line).collect();
     let explanation = format!("register {}: {text}.", requests[last].key);
-    Violation { point: 14, key: None, ops: Vec::new(), explanation, story }
+    let violation = Violation { point: 14, key: None, ops: Vec::new(), explanation, story };
+    found.violations.push(super::Found { check, violation, at_ns: Some(end_ns) });
 }
 
 #[cfg(test)]

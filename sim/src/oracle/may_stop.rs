@@ -4,7 +4,7 @@
 
 use super::availability::health::Faults;
 use super::story::seconds;
-use super::{Check, Ledger, Violation};
+use super::{Check, Ledger};
 use crate::history::{Disturbance, Effect, KeyInfo};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
@@ -33,8 +33,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
                     "at {at}, {} said that {} may{not} stop, although {reason}.",
                     stop.asked, stop.node
                 );
-                let (ops, story) = Default::default();
-                found.report(check, Violation { point: 7, key: None, ops, explanation, story });
+                found.report_at(check, stop.end_ns, explanation);
             }
         };
         let short = short_key(evidence, stop, |node| is_down(evidence, stop, node));

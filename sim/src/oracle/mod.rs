@@ -84,7 +84,7 @@ mod wellformed;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use ledger::{Check, Ledger};
+pub(crate) use ledger::{Check, Found, Ledger};
 pub(crate) use story::{answer, request};
 pub use wellformed::Malformed;
 
@@ -171,7 +171,7 @@ pub fn judge_counting(evidence: &Evidence) -> Result<(Vec<Violation>, Counted), 
     let mut observed = Observed::from(evidence.clone());
     observed.find_recorded_disaster();
     let (ledger, counted) = judge_observed(&observed)?;
-    Ok((ledger.violations.into_iter().map(|(_, violation)| violation).collect(), counted))
+    Ok((ledger.violations.into_iter().map(|found| found.violation).collect(), counted))
 }
 
 /// Runs all checks.
@@ -223,9 +223,9 @@ pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), M
     etag_floor::check(evidence, &mut found);
     register_progress::check(evidence, &mut found);
     policies::check(evidence, &mut found);
-    found.violations.sort_by_key(|(check, v)| (v.point, check.is_liveness));
+    found.violations.sort_by_key(|one| (one.violation.point, one.check.is_liveness));
     let mut count = [0_usize; PROMISES.len() + 1];
-    found.violations.retain(|(_, v)| {
+    found.violations.retain(|Found { violation: v, .. }| {
         count[usize::from(v.point)] += 1;
         count[usize::from(v.point)] <= VIOLATIONS_PER_POINT_MAX
     });

@@ -4,7 +4,7 @@
 //! kept apart, which a sweep counts as the skipped step `contact_without_id`.
 
 use super::story::seconds;
-use super::{Check, Ledger, Violation};
+use super::{Check, Ledger};
 use crate::observed::Observed;
 
 /// Another cluster at a node's old address learns no member, gets no key, and does not stop.
@@ -18,7 +18,6 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
             "a second cluster took the old address of {node}. At {}, one of its nodes {what}.",
             seconds(*at_ns)
         );
-        let (ops, story) = Default::default();
-        found.report(APART, Violation { point: APART.point, key: None, ops, explanation, story });
+        found.report_at(APART, *at_ns, explanation);
     }
 }

@@ -12,7 +12,7 @@
 //! past the expiry. Half of them are wrong, or one is while a fault or a ring change may hide
 //! another.
 
-use super::linearizable::{SKEW_NS, told, written};
+use super::linearizable::{SKEW_NS, report, written};
 use super::majority_time::{MajorityTime, REMEMBERED_NS, minority};
 use super::{Check, Ledger};
 use crate::observed::Observed;
@@ -109,7 +109,7 @@ impl<'a> Lifetimes<'a> {
             };
             if let Some(place) = requests.iter().position(is_late) {
                 let text = format!("#{place} finds a value that has expired");
-                found.report(EXPIRY, told(requests, place, &text));
+                report(found, EXPIRY, requests, place, &text);
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The liveness of a linearizable bucket.
 
 use super::story::seconds;
-use super::{Check, Ledger, Violation};
+use super::{Check, Ledger};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::registers::{Got, Request};
@@ -32,11 +32,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
     let mut report = |check: Check, problem: Option<String>| {
         found.count(check, None);
         if let Some(explanation) = problem {
-            let (ops, story) = Default::default();
-            found.report(
-                check,
-                Violation { point: check.point, key: None, ops, explanation, story },
-            );
+            found.report_words(check, explanation);
         }
     };
     let terms = &evidence.terms;

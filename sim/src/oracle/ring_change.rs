@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Check, Ledger, Violation};
+use super::{Check, Ledger};
 use crate::observed::Observed;
 use crate::observed::operator::{Operator, Placement};
 
@@ -40,8 +40,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
         }
         None => return,
     };
-    let (ops, story) = Default::default();
-    found.report(RING_CHANGE, Violation { point: 10, key: None, ops, explanation, story });
+    found.report_words(RING_CHANGE, explanation);
 }
 
 pub(super) fn check_loss(evidence: &Observed, found: &mut Ledger) {
@@ -65,8 +64,7 @@ pub(super) fn check_loss(evidence: &Observed, found: &mut Ledger) {
              their replicas on those nodes.",
             gone.len()
         );
-        let (ops, story) = Default::default();
-        found.report(CLAIMED_LOSS, Violation { point: 10, key: None, ops, explanation, story });
+        found.report_words(CLAIMED_LOSS, explanation);
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use starling_harness::page::split;
+use starling_harness::report::Finding;
 
 use crate::history::{KeyIndex, Kind, OpId, Operation, Outcome};
 use crate::oracle::{Violation, promise};
@@ -11,6 +12,7 @@ use crate::report::Verdict;
 use super::Event;
 use super::copies::last_held;
 use super::names::{Names, Write, dots, list};
+use super::record::check_of;
 
 /// The most writes that a page follows.
 const WRITES_MAX: usize = 4;
@@ -40,11 +42,13 @@ pub(super) struct Focus {
 }
 
 impl Focus {
-    pub(super) fn new(names: &Names<'_>) -> Self {
+    pub(super) fn new(names: &Names<'_>, findings: &[Finding]) -> Self {
         let record = names.record;
-        let mut focus = match (record.leading_complaint(), record.lead()) {
+        let mut focus = match (record.leading_complaint(findings), record.lead_among(findings)) {
             (Some(complaint), _) => Self::of_text(names, complaint),
-            (None, Some(violation)) => Self::of_violation(names, violation),
+            (None, Some(violation)) => {
+                Self::of_violation(names, violation, &check_of(findings, violation))
+            }
             (None, None) if record.report.verdict == Verdict::Ok => {
                 Self { sentence: "No invariant was violated.".to_owned(), ..Self::default() }
             }
@@ -82,7 +86,7 @@ impl Focus {
         Self { sentence, details: rest, key: named(names, text), ..Self::default() }
     }
 
-    fn of_violation(names: &Names<'_>, violation: &Violation) -> Self {
+    fn of_violation(names: &Names<'_>, violation: &Violation, check: &str) -> Self {
         let prefix = violation.key.map(|key| format!("key {}: ", names.key(key)));
         let text = prefix
             .as_deref()
@@ -95,7 +99,6 @@ impl Focus {
             sentence = format!("Key {}: {initial}{}", names.key(key), letters.as_str());
         }
         let ops: BTreeSet<OpId> = violation.ops.iter().copied().collect();
-        let check = names.record.check_of(violation);
         let mut focus = Self {
             point: Some((violation.point, promise(violation.point))),
             key: violation.key.or_else(|| named(names, &violation.explanation)),
@@ -103,7 +106,7 @@ impl Focus {
             is_lost: matches!(check, "lost-write" | "durability"),
             ..Self::default()
         };
-        if let Some(short) = short(names, violation) {
+        if let Some(short) = short(names, violation, check) {
             sentence = short;
             details = vec![violation.explanation.clone()];
         }
@@ -156,7 +159,7 @@ fn named(names: &Names<'_>, text: &str) -> Option<KeyIndex> {
 }
 
 /// The sentence for the findings whose explanation begins with a long one.
-fn short(names: &Names<'_>, violation: &Violation) -> Option<String> {
+fn short(names: &Names<'_>, violation: &Violation, check: &str) -> Option<String> {
     let ops = &names.record.evidence.history.ops;
     let write = |place: usize| {
         let op = ops.get(violation.ops.get(place)?.0 as usize)?;
@@ -167,7 +170,7 @@ fn short(names: &Names<'_>, violation: &Violation) -> Option<String> {
         }
     };
     let key = names.key(violation.key?);
-    match names.record.check_of(violation) {
+    match check {
         "lost-write" | "durability" => {
             Some(format!("The acked {} of key {key} was lost.", write(0)?))
         }

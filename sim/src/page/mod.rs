@@ -115,7 +115,8 @@ pub(crate) fn story(plan: &Scenario, report: Report, record: &Record) -> Story {
         .faults
         .extend(plan.outage_faults().iter().filter_map(crate::plan::Fault::of_common));
     let names = &Names::new(&with_outages, record);
-    let focus = &Focus::new(names);
+    let findings = &report.findings().to_vec();
+    let (focus, lead) = (&Focus::new(names, findings), record.lead_among(findings));
     // There are several for each read, which would leave little room for other events.
     let is_shown = |event: &&Event| node::witness::ALL.iter().all(|kind| kind.name != event.kind);
     let events = record.events.iter().filter(is_shown).map(|event| told(names, event)).collect();
@@ -129,10 +130,11 @@ pub(crate) fn story(plan: &Scenario, report: Report, record: &Record) -> Story {
             .push("In this bucket the last write wins, by the clocks of nodes.".to_owned());
     }
     story.invariant = focus.point.map(|(point, promise)| (point, promise.to_owned()));
-    story.proof = record.lead().map(|lead| lead.story.clone()).unwrap_or_default();
-    let lead = record.lead().map(|lead| &lead.explanation);
+    story.proof = lead.map(|lead| lead.story.clone()).unwrap_or_default();
+    let lead = lead.map(|lead| &lead.explanation);
     let others = record.violations.iter().filter(|found| Some(&found.explanation) != lead);
-    let others = others.map(|found| format!("[{}] {}", record.check_of(found), found.explanation));
+    let others = others
+        .map(|found| format!("[{}] {}", record::check_of(findings, found), found.explanation));
     story.findings = record.complaints.iter().cloned().chain(others).collect();
     story.requests = needed::requests(names, focus.key);
     story.settings = needed::settings(plan);

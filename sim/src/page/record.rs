@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use starling_harness::page::Event;
+use starling_harness::report::Finding;
 
 use crate::history::{Evidence, ValueId};
 use crate::machine::{ClientNo, NodeNo};
@@ -68,8 +69,13 @@ impl Record {
     /// The violation that explains the run best. A run with wrong data is explained by wrong data,
     /// even if something was late too.
     pub fn lead(&self) -> Option<&Violation> {
-        let named = self.violations.iter().filter_map(|one| Some((self.paragraph(one)?.0, one)));
-        if let Some((_, first)) = named.min_by_key(|(place, _)| *place) {
+        self.lead_among(starling_harness::report::Report::from(self.report.clone()).findings())
+    }
+
+    /// The same, with the `findings` of the run, which rank the violations.
+    pub(super) fn lead_among(&self, findings: &[Finding]) -> Option<&Violation> {
+        let violation_of = |finding| self.violations.iter().find(|one| tells_of(finding, one));
+        if let Some(first) = findings.iter().find_map(violation_of) {
             return Some(first);
         }
         // A program has built this record, and its report does not tell the checks.
@@ -80,23 +86,21 @@ impl Record {
     }
 
     /// The complaint that explains the run better than any violation.
-    pub(super) fn leading_complaint(&self) -> Option<&String> {
-        let first = self.complaints.iter().find(|one| self.report.explanation.starts_with(*one));
+    pub(super) fn leading_complaint(&self, findings: &[Finding]) -> Option<&String> {
+        let lead = findings.first().filter(|lead| lead.invariant.is_none());
+        let first =
+            lead.and_then(|lead| self.complaints.iter().find(|one| lead.text.starts_with(*one)));
         first.or(self.complaints.first().filter(|_| self.violations.is_empty()))
     }
+}
 
-    /// The check that found `violation`: `invariant`, or `invariant/check`.
-    pub(super) fn check_of(&self, violation: &Violation) -> &str {
-        self.paragraph(violation).map_or(oracle::name(violation.point), |(_, check)| check)
-    }
+/// The check that found `violation`: `invariant`, or `invariant/check`.
+pub(super) fn check_of(findings: &[Finding], violation: &Violation) -> String {
+    let own = findings.iter().find(|finding| tells_of(finding, violation));
+    own.and_then(Finding::label).unwrap_or_else(|| oracle::name(violation.point).to_owned())
+}
 
-    /// The place of `violation` among the findings of the report, which ranks them, and its check.
-    /// A [`Violation`] is released, so it cannot get a field for that.
-    fn paragraph(&self, violation: &Violation) -> Option<(usize, &str)> {
-        self.report.explanation.split("\n\n").enumerate().find_map(|(place, paragraph)| {
-            let (check, text) = paragraph.strip_prefix('[')?.split_once("] ")?;
-            let is_it = text.lines().next() == violation.explanation.lines().next();
-            is_it.then_some((place, check))
-        })
-    }
+/// A [`Violation`] is released, so it cannot get a field that names its finding.
+fn tells_of(finding: &Finding, violation: &Violation) -> bool {
+    finding.invariant.is_some() && finding.text.starts_with(&violation.explanation)
 }

@@ -115,7 +115,10 @@ fn the_life_of_a_lost_write_names_the_node_that_lost_it() {
     let plan = plan::draw(1);
     let record = lost_write(&plan);
     let names = Names::new(&plan, &record);
-    let focus = Focus::new(&names);
+    let focus = Focus::new(
+        &names,
+        starling_harness::report::Report::from(record.report.clone()).findings(),
+    );
     assert_eq!(focus.sentence, "The acked write v9 of key b/k was lost.");
     let steps = life(&names, &focus);
     let told: Vec<String> = steps.iter().map(|s| format!("{} {}", s.who, s.text)).collect();
@@ -142,7 +145,13 @@ fn a_replaced_write_is_not_lost() {
     // Another promise, which does not say that the write was lost.
     record.violations[0].point = 6;
     let names = Names::new(&plan, &record);
-    let steps = life(&names, &Focus::new(&names));
+    let steps = life(
+        &names,
+        &Focus::new(
+            &names,
+            starling_harness::report::Report::from(record.report.clone()).findings(),
+        ),
+    );
     assert_eq!(steps.last().map(|step| step.tone), Some(Tone::Less));
 }
 

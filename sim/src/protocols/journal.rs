@@ -133,10 +133,10 @@ impl Journal {
             report.verdict = if check.is_liveness { Verdict::Liveness } else { Verdict::Safety };
             report.violated.insert(check.point, oracle::name(check.point).to_owned());
             let at = seconds(failure.at);
-            report.explanation = format!("[{}] at {at:.3}s, {}.", check.label(), failure.text);
-            for line in self.last_lines() {
-                report.explanation += &format!("\n    {line}");
-            }
+            let mut finding = check.finding(format!("at {at:.3}s, {}.", failure.text));
+            finding.at_ns = Some(failure.at.as_nanos());
+            finding.proof = self.last_lines().iter().map(ToString::to_string).collect();
+            report.set_findings(vec![finding]);
         }
         report
     }

@@ -1,15 +1,18 @@
-//! Turns what went wrong in a run into its verdict and explanation.
+//! Turns what went wrong in a run into its verdict and its findings.
 //!
-//! This is the one place that ranks findings. Pages and shrinking go by the first paragraph.
+//! This is the one place that ranks findings. Pages and shrinking go by the first one.
 
-use starling_harness::report::{Report, Verdict};
+use starling_harness::report::{Finding, Report, Verdict};
 
-use crate::oracle::{self, Check, Violation};
+use crate::history::History;
+use crate::oracle::{self, Found};
 
 /// All that went wrong in a run.
 pub(super) struct Findings<'a> {
-    /// What the oracle found, each with its check.
-    pub(super) violations: &'a [(Check, Violation)],
+    /// What the oracle found.
+    pub(super) violations: &'a [Found],
+    /// The operations and keys that those name.
+    pub(super) history: &'a History,
     /// Sentences about what an operator found wrong.
     pub(super) wrong: &'a [String],
     /// Sentences about what did not happen in time.
@@ -17,34 +20,44 @@ pub(super) struct Findings<'a> {
 }
 
 impl Findings<'_> {
-    /// Sets the verdict, the violated invariants and the explanation. What is wrong comes before
-    /// what is late, and what got stuck before the late things that it may have caused.
+    /// Sets the verdict, the violated invariants and the findings. What is wrong comes before what
+    /// is late, and what got stuck before the late things that it may have caused.
     pub(super) fn write_to(&self, report: &mut Report) {
         let found = |is_liveness: bool| {
-            let alike = self.violations.iter().filter(|one| one.0.is_liveness == is_liveness);
-            alike.map(paragraph).collect::<Vec<_>>()
+            let alike =
+                self.violations.iter().filter(move |one| one.check.is_liveness == is_liveness);
+            alike.map(|one| self.finding(one))
         };
-        let wrong = [&found(false)[..], self.wrong].concat();
-        let late = [self.stuck, &found(true)[..]].concat();
+        let wrong = Vec::from_iter(found(false).chain(self.wrong.iter().map(Finding::new)));
+        let late = Vec::from_iter(self.stuck.iter().map(Finding::new).chain(found(true)));
         report.verdict = match (wrong.is_empty(), late.is_empty()) {
             (false, _) => Verdict::Safety,
             (true, false) => Verdict::Liveness,
             (true, true) => Verdict::Ok,
         };
-        report.explanation = [wrong, late].concat().join("\n\n");
-        let points = self.violations.iter().map(|(_, violation)| violation.point);
+        report.set_findings([wrong, late].concat());
+        let points = self.violations.iter().map(|one| one.violation.point);
         report.violated = points.map(|point| (point, oracle::name(point).to_owned())).collect();
     }
-}
 
-fn paragraph((check, violation): &(Check, Violation)) -> String {
-    let story: String = violation.story.iter().map(|line| format!("\n    {line}")).collect();
-    format!("[{}] {}{story}", check.label(), violation.explanation)
+    fn finding(&self, Found { check, violation, at_ns }: &Found) -> Finding {
+        let mut finding = check.finding(violation.explanation.clone());
+        let key = violation.key.and_then(|key| self.history.keys.get(key.0 as usize));
+        finding.key = key.map(|key| key.name.clone());
+        (finding.at_ns, finding.proof) = (*at_ns, violation.story.clone());
+        for op in violation.ops.iter().filter_map(|id| self.history.ops.get(id.0 as usize)) {
+            finding.requests.push(op.id.0);
+            finding.clients.push(op.client);
+            finding.at_ns = finding.at_ns.max(Some(op.end_ns));
+        }
+        finding
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::oracle::{Check, Violation};
     use crate::page::{Case, Explanation, Record};
 
     const HINTS_LEFT: Check = Check::liveness(9, "hints-drained");
@@ -58,14 +71,16 @@ mod tests {
     fn lead(checks: &[Check], wrong: &[String], stuck: &[String]) -> (Verdict, String) {
         let violation = |check: &Check| {
             let (point, explanation) = (check.point, check.name.to_owned());
-            (*check, Violation { point, key: None, ops: vec![], explanation, story: vec![] })
+            let violation = Violation { point, key: None, ops: vec![], explanation, story: vec![] };
+            Found { check: *check, violation, at_ns: None }
         };
         let violations: Vec<_> = checks.iter().map(violation).collect();
         let mut report = Report::broken(Verdict::Ok, String::new());
-        Findings { violations: &violations, wrong, stuck }.write_to(&mut report);
+        Findings { violations: &violations, history: &History::default(), wrong, stuck }
+            .write_to(&mut report);
         let first = report.explanation.lines().next().unwrap().rsplit(' ').next().unwrap();
         let record = Record {
-            violations: violations.into_iter().map(|(_, violation)| violation).collect(),
+            violations: violations.into_iter().map(|found| found.violation).collect(),
             complaints: [stuck, wrong].concat(),
             ..Record::broken(report.clone().into())
         };

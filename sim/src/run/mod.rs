@@ -336,7 +336,8 @@ fn judge(driven: &Driven, report: &mut Report) -> Vec<Violation> {
     let (ledger, counted) = match oracle::judge_observed(&driven.evidence) {
         Ok(judged) => judged,
         Err(malformed) => {
-            (report.verdict, report.explanation) = (Verdict::Harness, malformed.to_string());
+            report.verdict = Verdict::Harness;
+            report.set_findings(vec![malformed.to_string().into()]);
             return Vec::new();
         }
     };
@@ -348,9 +349,9 @@ fn judge(driven: &Driven, report: &mut Report) -> Vec<Violation> {
     }
     report.events.insert("false_sibling".to_owned(), counted.false_siblings);
     report.events.insert("timed_answer".to_owned(), counted.timed_answers);
-    Findings { violations: &ledger.violations, wrong: &driven.wrong, stuck: &driven.stuck }
-        .write_to(report);
-    ledger.violations.into_iter().map(|(_, violation)| violation).collect()
+    let (violations, history) = (&ledger.violations, &driven.evidence.history);
+    Findings { violations, history, wrong: &driven.wrong, stuck: &driven.stuck }.write_to(report);
+    ledger.violations.into_iter().map(|found| found.violation).collect()
 }
 
 fn requests(evidence: &Evidence) -> BTreeMap<String, Outcomes> {

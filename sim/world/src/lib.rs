@@ -107,4 +107,4 @@ pub mod volume;
 pub mod world;
 
 #[cfg(madsim)]
-pub use world::{Config, Finished, failure, note_panic, now, run, try_run};
+pub use world::{Config, Finished, failure, failure_as, note_panic, now, run, try_run};

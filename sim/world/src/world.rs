@@ -162,11 +162,20 @@ pub(crate) fn note_unless_borrowed(event: Packed<'static>) {
 }
 
 /// The payload of a panic that ends a run on purpose.
-pub(crate) struct Failure(pub(crate) String);
+pub(crate) struct Failure {
+    pub(crate) words: String,
+    pub(crate) reason: Box<dyn std::any::Any + Send>,
+}
+
+/// For a panic hook: the reason of this type that the panic carries.
+pub fn failure_as<'a, T: 'static>(panic: &'a std::panic::PanicHookInfo<'_>) -> Option<&'a T> {
+    let failure = panic.payload().downcast_ref::<Failure>()?;
+    failure.reason.downcast_ref().filter(|_| !crate::fence::has_escaped())
+}
 
 /// For a panic hook: why the run ends, if the panic only carries that reason, or follows from it.
 pub fn failure(panic: &std::panic::PanicHookInfo<'_>) -> Option<String> {
-    let carried = || panic.payload().downcast_ref::<Failure>().map(|failure| failure.0.clone());
+    let carried = || panic.payload().downcast_ref::<Failure>().map(|failure| failure.words.clone());
     crate::fence::escape().or_else(carried)
 }
 

@@ -200,14 +200,9 @@ impl Child {
         }
     }
 
-    /// A paragraph with its last lines. Empty if there are none.
-    pub fn last_output(&self) -> String {
-        self.output.paragraph()
-    }
-
-    /// The same, with a title that begins with `whose`, such as "the check's".
-    pub fn last_output_of(&self, whose: &str) -> String {
-        self.output.paragraph_of(whose)
+    /// Its last lines.
+    pub fn last_output(&self) -> Vec<String> {
+        self.output.lines()
     }
 }
 
@@ -279,11 +274,9 @@ pub fn has_started() -> bool {
         .is_some_and(|machine| !machine.is_set_up && machine.process(machine.main_id()).is_some())
 }
 
-/// A paragraph with the last lines of the current machine's program or set-up, even after its end.
-pub fn last_output() -> String {
-    MACHINES
-        .with_borrow(|all| Some(all.get(&process::current())?.1.paragraph()))
-        .unwrap_or_default()
+/// The last lines of the current machine's program or set-up, even after its end.
+pub fn last_output() -> Vec<String> {
+    MACHINES.with_borrow(|all| Some(all.get(&process::current())?.1.lines())).unwrap_or_default()
 }
 
 /// The real paths at and below which `program` and its set-up read files.

@@ -174,8 +174,8 @@ fn faults_in_words(plan: &impl Plan) -> Vec<String> {
 /// What failed, and which faults it took.
 fn about(small: &Small<impl Plan>) -> String {
     let Small { plan, report, .. } = small;
-    let found = report.explanation.lines().next().unwrap_or_default();
-    let found = found.split_once("] ").map_or(found, |(_point, found)| found);
+    let found = report.findings().first().and_then(|lead| lead.text.lines().next());
+    let found = found.unwrap_or_default();
     let sentence = found.split_once(". ").map_or(found, |(sentence, _rest)| sentence);
     let faults = faults_in_words(plan);
     let after = if faults.is_empty() { "no fault".to_owned() } else { faults.join("; ") };

@@ -16,7 +16,7 @@ use crate::report::{NOT_INJECTED, Report, Verdict};
 use crate::runner::save_failure;
 use crate::subject::{Keeping, Subject};
 use crate::summary::Summary;
-use crate::summary::findings::{Finding, Findings};
+use crate::summary::findings::{FailedRun, Findings};
 use crate::summary::tolerated::{KnownFailure, Tolerated};
 use crate::sweep::{self, Options};
 
@@ -92,7 +92,13 @@ impl<S: Subject> Cli<'_, S> {
             }
             let plan = self.program.failures().join(format!("{name}.seed-{seed}.json"));
             let (run, again) = (seed.to_string(), self.replay_line(&plan));
-            findings.failed.push(Finding { run, plan, again, report: report.clone(), needs: None });
+            findings.failed.push(FailedRun {
+                run,
+                plan,
+                again,
+                report: report.clone(),
+                needs: None,
+            });
             failing.push(*seed);
         };
         let (mut status, total) = (Status::default(), seeds.end - seeds.start);

@@ -3,8 +3,7 @@
 //! The first finding comes with its proof, and each other check that failed with one line. Then
 //! comes the evidence. All sections get their lines in turns, so that a long one hides no other.
 
-use crate::report::{LAST_LINES, Report, THREADS};
-use crate::symptom::LAST_OUTPUT;
+use crate::report::{Excerpt, ExcerptKind, Finding, Report};
 use crate::text::shorten;
 
 /// With the line before it and the two lines around a failure, a screen has 30.
@@ -27,29 +26,17 @@ struct Section {
 
 /// The lines of a failure.
 pub(super) fn lines(report: &Report) -> Vec<String> {
-    let mut paragraphs = report.explanation.split("\n\n").peekable();
-    let first = paragraphs.next().unwrap_or_default();
-    let output = paragraphs.next_if(|second| second.starts_with(LAST_OUTPUT)).unwrap_or_default();
-    let others: Vec<&str> = paragraphs.collect();
-    let checks = other_checks(report, first, &others);
-
-    let mut sections = vec![Section::of_text(first)];
-    sections.extend((!output.is_empty()).then(|| Section::of_text(output)));
+    let Some((first, others)) = report.findings().split_first() else { return Vec::new() };
+    let (checks, unnamed) = other_checks(report, first, others);
+    let mut sections = Section::of_finding(first);
     let finding = sections.len();
-    let shown = format!("{first}\n{output}");
-    for excerpt in report.evidence_beside(&shown) {
-        sections.push(Section {
-            head: format!("{}:", excerpt.title),
-            body: excerpt.lines.iter().map(|line| format!("    {line}")).collect(),
-            keeps_end: LAST_LINES.iter().any(|start| excerpt.title.starts_with(start)),
-            shown: 0,
-        });
-    }
-    // Such as the backtrace of a crash, or the same check on another node.
-    let unnamed = others.iter().filter(|text| !checks.iter().any(|line| is_of(line, text)));
-    let place = sections.iter().position(|one| one.head.starts_with(THREADS));
-    let place = place.unwrap_or(sections.len());
-    sections.splice(place..place, unnamed.map(|text| Section::of_text(text)));
+    let shown = format!("{}\n{}", first.statement(), first.last_output());
+    let (threads, evidence): (Vec<&Excerpt>, Vec<&Excerpt>) =
+        report.evidence_beside(&shown).partition(|one| one.kind == ExcerptKind::Threads);
+    sections.extend(evidence.into_iter().map(Section::of_excerpt));
+    sections.extend(Section::of_text(&first.backtrace, false));
+    sections.extend(unnamed.into_iter().flat_map(Section::of_finding));
+    sections.extend(threads.into_iter().map(Section::of_excerpt));
 
     let is_cut = fit(&mut sections, LINES_MAX - checks.len());
     let mut lines: Vec<String> = sections[..finding].iter().flat_map(Section::lines).collect();
@@ -59,36 +46,31 @@ pub(super) fn lines(report: &Report) -> Vec<String> {
     lines
 }
 
-/// The name of the check that a paragraph is about.
-fn check_of(paragraph: &str) -> Option<&str> {
-    Some(paragraph.strip_prefix('[')?.split_once("] ")?.0)
-}
-
-/// True if `line` stands for this paragraph.
-fn is_of(line: &str, paragraph: &str) -> bool {
-    line == first_line(paragraph)
-}
-
-fn first_line(paragraph: &str) -> String {
-    shorten(paragraph.lines().next().unwrap_or_default(), CHECK_CHARS_MAX)
-}
-
-/// Names each check that has failed, beside that of the `first` paragraph.
-fn other_checks(report: &Report, first: &str, others: &[&str]) -> Vec<String> {
-    let (mut named, mut lines) = (Vec::from_iter(check_of(first)), Vec::new());
-    let mut rest = Vec::new();
-    for paragraph in others {
-        let Some(check) = check_of(paragraph).filter(|check| !named.contains(check)) else {
-            continue;
-        };
-        named.push(check);
-        if lines.len() < CHECKS_MAX { lines.push(first_line(paragraph)) } else { rest.push(check) }
+/// Names each check that has failed, beside that of `first`. Also returns the findings that have
+/// no line, such as those of the same check on other nodes.
+fn other_checks<'a>(
+    report: &Report,
+    first: &Finding,
+    others: &'a [Finding],
+) -> (Vec<String>, Vec<&'a Finding>) {
+    let mut named = Vec::from_iter(first.label());
+    let (mut lines, mut rest, mut unnamed) = (Vec::new(), Vec::new(), Vec::new());
+    for finding in others {
+        let new = finding.label().filter(|check| !named.contains(check));
+        named.extend(new.clone());
+        if new.is_some() && lines.len() < CHECKS_MAX {
+            let statement = finding.statement();
+            lines.push(shorten(statement.lines().next().unwrap_or_default(), CHECK_CHARS_MAX));
+        } else {
+            rest.extend(new);
+            unnamed.push(finding);
+        }
     }
-    // A crash has no paragraphs for the checks.
-    let is_named = |name: &&str| named.iter().any(|check| check.contains(*name));
-    rest.extend(report.violated.values().map(String::as_str).filter(|name| !is_named(name)));
+    let has_finding =
+        |name: &String| report.findings().iter().any(|one| one.invariant.as_ref() == Some(name));
+    rest.extend(report.violated.values().filter(|name| !has_finding(name)).cloned());
     lines.extend((!rest.is_empty()).then(|| format!("also failed: {}", rest.join(", "))));
-    lines
+    (lines, unnamed)
 }
 
 /// Shares `room` lines among the sections, and drops those that get none. True if not all fit. One
@@ -112,13 +94,21 @@ fn fit(sections: &mut Vec<Section>, room: usize) -> bool {
 }
 
 impl Section {
-    /// A paragraph of an explanation. Its first line is the head.
-    fn of_text(paragraph: &str) -> Self {
-        let mut lines = paragraph.lines().map(str::to_owned);
-        let head = lines.next().unwrap_or_default();
-        // A proof ends with the request that is wrong, and a backtrace begins with its place.
-        let keeps_end = check_of(&head).is_some() || paragraph.contains(LAST_OUTPUT);
-        Self { head, body: lines.collect(), keeps_end, shown: 0 }
+    /// Its statement, and its output. A proof ends with the request that is wrong.
+    fn of_finding(finding: &Finding) -> Vec<Self> {
+        let statement = Self::of_text(&finding.statement(), finding.invariant.is_some());
+        statement.into_iter().chain(Self::of_text(&finding.last_output(), true)).collect()
+    }
+
+    fn of_excerpt(Excerpt { title, lines, kind }: &Excerpt) -> Self {
+        let body = lines.iter().map(|line| format!("    {line}")).collect();
+        Self { head: format!("{title}:"), body, keeps_end: *kind == ExcerptKind::Tail, shown: 0 }
+    }
+
+    /// Its first line is the head. `None`: it is empty.
+    fn of_text(text: &str, keeps_end: bool) -> Option<Self> {
+        let mut lines = text.lines().filter(|line| !line.is_empty()).map(str::to_owned);
+        Some(Self { head: lines.next()?, body: lines.collect(), keeps_end, shown: 0 })
     }
 
     const fn is_cut(&self) -> bool {
@@ -135,18 +125,18 @@ impl Section {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::{Excerpt, Verdict};
+    use crate::report::Verdict;
 
-    fn excerpt(title: &str, lines: usize) -> Excerpt {
+    fn excerpt(kind: ExcerptKind, title: &str, lines: usize) -> Excerpt {
         let lines = (1..=lines).map(|number| format!("{title} line{}", "s".repeat(number)));
-        Excerpt { title: title.to_owned(), lines: lines.collect(), is_proof: false }
+        Excerpt { title: title.to_owned(), lines: lines.collect(), kind }
     }
 
     #[test]
     fn a_short_failure_is_shown_whole() {
         let mut report =
             Report::broken(Verdict::Safety, "[a] one\n    proof\n\n[b] two".to_owned());
-        report.evidence = vec![excerpt("what", 1)];
+        report.evidence = vec![excerpt(ExcerptKind::History, "what", 1)];
         assert_eq!(lines(&report), ["[a] one", "    proof", "[b] two", "what:", "    what lines"]);
     }
 
@@ -155,8 +145,13 @@ mod tests {
         let proof = "\n    proof".repeat(50);
         let paragraphs = Vec::from_iter((1..=20).map(|number| format!("[c{number}] fails{proof}")));
         let mut report = Report::broken(Verdict::Safety, paragraphs.join("\n\n"));
-        report.evidence = vec![excerpt("where", 9), excerpt("the last output of db", 40)];
-        report.evidence.extend((0..6).map(|_| excerpt("the threads of db", 500)));
+        report.evidence = vec![
+            excerpt(ExcerptKind::History, "where", 9),
+            excerpt(ExcerptKind::Tail, "the last output of db", 40),
+        ];
+        report
+            .evidence
+            .extend((0..6).map(|_| excerpt(ExcerptKind::Threads, "the threads of db", 500)));
         let lines = lines(&report);
         assert_eq!(lines.len(), LINES_MAX);
         let text = lines.join("\n") + ",";

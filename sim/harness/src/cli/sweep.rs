@@ -8,7 +8,6 @@ use super::case::{self, Case, OtherSeed};
 use super::ci_files::CiFiles;
 use super::minimize::Effort;
 use super::{Cli, CommandError, screen};
-use crate::corpus::{guards, known};
 use crate::output::{self, Status};
 use crate::plan::Plan;
 use crate::report::recording::recorded;
@@ -17,14 +16,12 @@ use crate::runner::save_failure;
 use crate::subject::{Branching, Keeping, Subject};
 use crate::summary::Summary;
 use crate::summary::checks::Checks;
-use crate::summary::findings::{Finding, Findings, span};
+use crate::summary::findings::{FailedRun, Findings, span};
 use crate::summary::tolerated::Tolerated;
 use crate::sweep::{self, Options, Progress};
 
 /// The most groups of a sweep of which a failure is minimized. Each takes up to a minute.
 const MINIMIZED_MAX: usize = 5;
-
-const UNREPEATABLE: &str = "this failure does not repeat";
 
 /// The most seeds of a sweep on which floors are measured. Each may cost a second run.
 const FLOOR_SEEDS_MAX: usize = 1_000;
@@ -224,7 +221,7 @@ impl<S: Subject> Cli<'_, S> {
                         .lines()
                         .for_each(|line| output::line(&format!("  case: {line}")));
                 }
-                if let Ok(Finding { again, plan, .. }) = &saved {
+                if let Ok(FailedRun { again, plan, .. }) = &saved {
                     output::line(&format!("  again: {again}    (its plan: {})\n", plan.display()));
                 }
             }
@@ -265,7 +262,13 @@ impl<S: Subject> Cli<'_, S> {
             // Else the files for CI would show a green sweep.
             let report = Report::broken(Verdict::Harness, missed.join("\n"));
             let (run, again) = ("sweep".to_owned(), self.program.line(&["sweep"]));
-            findings.failed.push(Finding { run, plan: PathBuf::new(), again, report, needs: None });
+            findings.failed.push(FailedRun {
+                run,
+                plan: PathBuf::new(),
+                again,
+                report,
+                needs: None,
+            });
         }
         let mut remarks = String::new();
         if findings.failed.is_empty() {
@@ -290,7 +293,7 @@ impl<S: Subject> Cli<'_, S> {
             return Ok(Verdict::Harness);
         }
         for runs in findings.grouped() {
-            let Finding { again, plan, .. } = runs[0];
+            let FailedRun { again, plan, .. } = runs[0];
             output::line(&format!("failed     {} like this: {}", runs.len(), runs[0].title()));
             output::line(&format!("again      {again}    (its plan: {})", plan.display()));
         }
@@ -309,21 +312,22 @@ impl<S: Subject> Cli<'_, S> {
     ) -> Result<(), CommandError> {
         let mut cases = Vec::new();
         for at in findings.groups().iter().map(|runs| runs[0]).take(MINIMIZED_MAX) {
-            let Finding { plan, report, .. } = &findings.failed[at];
+            let FailedRun { plan, report, .. } = &findings.failed[at];
             let plan = self.read_plan(plan)?;
             let recorded = plan.header().expect.and_then(|expect| expect.digest);
             cases.extend((recorded.as_ref() == Some(&report.digest)).then_some((at, plan)));
         }
         let compare = |(at, _): &(usize, _), again: &Report| {
-            let Finding { run, report, .. } = &mut findings.failed[*at];
+            let FailedRun { run, report, .. } = &mut findings.failed[*at];
             if again.digest != report.digest && !sweep::interrupt::has_come() {
                 let text = format!(
-                    "{UNREPEATABLE}: a second run has another digest, and the verdict {}. \
+                    "this failure does not repeat: a second run has another digest, and the verdict {}. \
                      `check-determinism` shows where they part",
                     again.verdict.name()
                 );
                 output::line(&format!("unstable   {run}: {text}"));
                 report.explanation += &format!("\n\n{text}");
+                report.stays_whole = true;
             }
         };
         let options = Options { time_budget: None, keep_going: true, ..options };
@@ -336,7 +340,7 @@ impl<S: Subject> Cli<'_, S> {
     fn try_milder(&self, findings: &mut Findings, options: Options) -> Result<(), CommandError> {
         const RUNS: u64 = 8;
         for at in findings.groups().iter().map(|runs| runs[0]).take(MINIMIZED_MAX) {
-            let Finding { run, plan, report, .. } = &mut findings.failed[at];
+            let FailedRun { run, plan, report, .. } = &mut findings.failed[at];
             let milder = self.subject.milder(&self.read_plan(plan)?);
             let Some((setting, plan)) = milder.filter(|_| !report.digest.is_empty()) else {
                 continue;
@@ -369,11 +373,7 @@ impl<S: Subject> Cli<'_, S> {
         folder: &Path,
     ) -> Result<(), CommandError> {
         let mut first: Vec<usize> = findings.groups().iter().map(|runs| runs[0]).collect();
-        // A plan that lost its guard has no failure to shrink, and a known failure is small.
-        for start in [guards::LOST, known::OUTDATED] {
-            first.retain(|at| !findings.failed[*at].report.explanation.starts_with(start));
-        }
-        first.retain(|at| !findings.failed[*at].report.explanation.contains(UNREPEATABLE));
+        first.retain(|at| !findings.failed[*at].report.stays_whole);
         for at in first.into_iter().take(MINIMIZED_MAX) {
             let finding = &mut findings.failed[at];
             let file = folder.join(finding.plan.file_name().unwrap_or_default());
@@ -381,8 +381,10 @@ impl<S: Subject> Cli<'_, S> {
             let small = self.shrink(&file, self.read_plan(&finding.plan)?, effort)?;
             // The run stays in its group, whichever invariants the small plan violates.
             finding.report.explanation = small.report.explanation;
+            finding.report.findings.splice(..0, small.report.findings.into_iter().take(1));
             finding.report.evidence = small.report.evidence;
-            finding.needs = Some(Finding::kinds_in(&small.plan)).filter(|kinds| !kinds.is_empty());
+            finding.needs =
+                Some(FailedRun::kinds_in(&small.plan)).filter(|kinds| !kinds.is_empty());
             finding.plan = small.file;
         }
         Ok(())
@@ -394,7 +396,7 @@ impl<S: Subject> Cli<'_, S> {
         case: &Case<'_, S::Plan>,
         report: &Report,
         folder: &Path,
-    ) -> Result<Finding, CommandError> {
+    ) -> Result<FailedRun, CommandError> {
         let mut words = case.words();
         let mut save = |plan: S::Plan| {
             let file = folder.join(format!("{}.json", case.name()));
@@ -418,7 +420,7 @@ impl<S: Subject> Cli<'_, S> {
             ["replay"].into_iter().chain(words.iter().map(String::as_str)).collect();
         let again = self.program.line(&words);
 
-        Ok(Finding { run: case.name(), plan: file, again, report: report.clone(), needs: None })
+        Ok(FailedRun { run: case.name(), plan: file, again, report: report.clone(), needs: None })
     }
 }
 

@@ -76,7 +76,7 @@ impl<S: Subject> Cli<'_, S> {
             let end = Duration::from_millis(report.simulated_ms);
             output::notice(&format!(
                 "the run has ended at {end:?}: {}",
-                report.explanation.split("\n\n[").next().unwrap_or_default()
+                report.findings().first().map(ToString::to_string).unwrap_or_default()
             ));
             return Ok(report.verdict.exit_code());
         };

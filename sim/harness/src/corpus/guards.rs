@@ -1,12 +1,12 @@
 //! Checks that regression plans still reach what they [guard](crate::plan::Guards).
 
 use crate::plan::Plan;
-use crate::report::{Report, Verdict};
+use crate::report::{Finding, Report, Verdict};
 use crate::runner::{Runner, SearchError};
 use crate::subject::Subject;
 
 /// How the explanation begins if a plan misses its target.
-pub(crate) const LOST: &str = "a guard is lost";
+const LOST: &str = "a guard is lost";
 
 /// What to do about a plan that misses its target.
 const ADVICE: &str = "If timing has changed, `corpus --reseed` looks for another seed.";
@@ -18,7 +18,7 @@ pub(crate) fn mutated<P: Plan>(plan: &P) -> Option<P> {
 }
 
 /// The `report` of a plain run, turned into a failure if the run missed a guarded event.
-pub(crate) fn check_plain(plan: &impl Plan, report: Report) -> Report {
+pub(crate) fn check_plain(plan: &impl Plan, mut report: Report) -> Report {
     let count = |name: &str| report.events.get(name).max(report.faults.get(name)).copied();
     let guards = plan.header().guards;
     let guarded = guards.events.iter().map(String::as_str);
@@ -26,8 +26,9 @@ pub(crate) fn check_plain(plan: &impl Plan, report: Report) -> Report {
     if report.verdict != Verdict::Ok || missed.is_empty() {
         return report;
     }
-    let explanation = format!("{LOST}: the run did not reach {missed:?}. {ADVICE}");
-    Report { verdict: Verdict::Harness, explanation, ..report }
+    let why = format!("{LOST}: the run did not reach {missed:?}. {ADVICE}");
+    report.lead_with(Verdict::Harness, Finding::new(why));
+    Report { stays_whole: true, ..report }
 }
 
 /// The `report` of a [`mutated`] run, inverted: it must fail. Its counts are left out.
@@ -37,7 +38,7 @@ pub(crate) fn check_mutated(plan: &impl Plan, report: Report) -> Report {
         Verdict::Ok => {
             let mutant = plan.header().guards.mutant.unwrap_or_default();
             let why = format!("{LOST}: the plan passes with the mutant {mutant}. {ADVICE}");
-            Report::broken(Verdict::Harness, why)
+            Report { stays_whole: true, ..Report::broken(Verdict::Harness, why) }
         }
         Verdict::Safety | Verdict::Liveness | Verdict::Crash => {
             Report::broken(Verdict::Ok, String::new())

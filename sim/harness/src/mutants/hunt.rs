@@ -2,6 +2,7 @@
 
 use super::table::{Effort, Row};
 use crate::catalog::Mutant;
+use crate::report::Finding;
 use crate::report::{Report, Verdict};
 
 /// The event of a node that came to the mutant: `starling_world::mutant::REACHED`.
@@ -52,9 +53,8 @@ impl Run {
 
 /// The check that leads the report, else the violated invariants, or how else the run failed.
 fn found_by(report: &Report) -> String {
-    let lead = report.explanation.lines().next().and_then(|line| line.strip_prefix('['));
-    if let Some((check, _)) = lead.and_then(|line| line.split_once("] ")) {
-        return check.to_owned();
+    if let Some(check) = report.findings().first().and_then(Finding::label) {
+        return check;
     }
     let points: Vec<&str> = report.violated.values().map(String::as_str).collect();
     match report.verdict {

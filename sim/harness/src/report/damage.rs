@@ -8,8 +8,6 @@ use serde::{Deserialize, Serialize};
 pub struct Damage {
     /// Such as "app.py is empty".
     pub sentence: String,
-    /// The error that a check or a second run has printed. It tells failures apart.
-    pub error: String,
     /// A line for a shell that injects the same fault on a real kernel.
     pub real: Option<String>,
     /// How that may differ.
@@ -21,7 +19,7 @@ pub struct Damage {
 impl Damage {
     /// One that no line can repeat.
     pub const fn new(sentence: String, at_ns: u64) -> Self {
-        Self { sentence, error: String::new(), real: None, caveats: Vec::new(), at_ns }
+        Self { sentence, real: None, caveats: Vec::new(), at_ns }
     }
 
     /// The whole failure in one sentence. `fault` is the `about` of its plan.

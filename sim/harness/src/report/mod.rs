@@ -1,15 +1,20 @@
 //! The result of one run: small, plain data that a child process hands to the sweep.
 
 pub(crate) mod damage;
+mod deprecated;
+pub(crate) mod finding;
 pub(crate) mod recording;
 pub(crate) mod steps;
+pub(crate) mod symptom;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+pub use self::finding::{Finding, Location};
+use self::symptom::Symptom;
 use crate::host::inputs::Inputs;
-use crate::symptom;
+use crate::program_output::pattern;
 
 /// How the events begin that count the faults of a plan that did not begin: `KIND:REASON` follows.
 pub(crate) const NOT_INJECTED: &str = "not_injected:";
@@ -28,20 +33,19 @@ pub(crate) const STEPS_DROPPED: &str = "steps_dropped";
 /// The start of the events that count late cases.
 pub(crate) const LATE: &str = "late:";
 
-/// How the title of the evidence with the stacks of a machine begins.
-pub(crate) const THREADS: &str = "the threads of";
-
-/// How the titles of the evidence begin whose last lines matter most.
-pub(crate) const LAST_LINES: [&str; 2] = ["the last output of", "the end of"];
-
 /// The result of one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Report {
     /// The verdict.
     pub verdict: Verdict,
-    /// The reasons, one paragraph for each finding. Empty if all is well.
+    /// The [findings](Self::findings) in words, one paragraph each. Empty if all is well.
     pub explanation: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) findings: Vec<Finding>,
+    /// True if shrinking cannot help: the run does not repeat, or its plan was kept for a purpose.
+    #[serde(default, skip_serializing_if = "crate::plan::is_default")]
+    pub(crate) stays_whole: bool,
     /// The names of the invariants that were violated, by their numbers.
     pub violated: BTreeMap<u8, String>,
     /// The digest of the trace; empty if the run did not end.
@@ -95,8 +99,19 @@ pub struct Report {
 pub(crate) struct Excerpt {
     pub(crate) title: String,
     pub(crate) lines: Vec<String>,
-    /// True for a loss that took the value of a write that the violation names.
-    pub(crate) is_proof: bool,
+    pub(crate) kind: ExcerptKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ExcerptKind {
+    /// A loss that took the value of a write that the violation names.
+    BlamedLoss,
+    /// What has happened to data or to connections.
+    History,
+    /// The end of some output, whose last lines matter most.
+    Tail,
+    /// The stacks of a machine.
+    Threads,
 }
 
 /// How a run ended.
@@ -159,7 +174,9 @@ impl Report {
     pub fn broken(verdict: Verdict, explanation: String) -> Self {
         Self {
             verdict,
+            findings: deprecated::findings_of(&explanation),
             explanation,
+            stays_whole: false,
             violated: BTreeMap::new(),
             digest: String::new(),
             simulated_ms: 0,
@@ -182,6 +199,35 @@ impl Report {
         }
     }
 
+    /// All that is wrong. The first one explains the verdict.
+    pub fn findings(&self) -> &[Finding] {
+        &self.findings
+    }
+
+    /// Replaces the findings, and writes the explanation from them.
+    pub fn set_findings(&mut self, findings: Vec<Finding>) {
+        self.findings = findings;
+        self.explanation = self.findings_in_words();
+    }
+
+    /// Puts `finding` before all others, with its `verdict`.
+    pub(crate) fn lead_with(&mut self, verdict: Verdict, finding: Finding) {
+        self.verdict = verdict;
+        self.findings.insert(0, finding);
+        self.explanation = self.findings_in_words();
+    }
+
+    /// Takes the findings from the explanation, if a program has written that itself.
+    pub(crate) fn adopt_explanation(&mut self) {
+        if self.explanation != self.findings_in_words() {
+            self.findings = deprecated::findings_of(&self.explanation);
+        }
+    }
+
+    fn findings_in_words(&self) -> String {
+        Vec::from_iter(self.findings.iter().map(Finding::to_string)).join("\n\n")
+    }
+
     /// Counts cases of `check`: checked ones, or those that are exempt for a reason.
     pub fn count(&mut self, check: &str, exemption: Option<&str>, cases: u64) {
         let event = match exemption {
@@ -202,7 +248,7 @@ impl Report {
         text: &'a str,
     ) -> impl Iterator<Item = &'a Excerpt> {
         // A program may have repeated its last lines since, with other times.
-        let start = |line| symptom::pattern(line).into_iter().take(12).collect::<Vec<_>>();
+        let start = |line| pattern(line).into_iter().take(12).collect::<Vec<_>>();
         let shown: Vec<_> =
             text.lines().filter(|line| line.starts_with("    ")).map(start).collect();
         self.evidence.iter().filter(move |excerpt| {
@@ -218,16 +264,25 @@ impl Report {
         text.to_owned() + &self.evidence_beside(text).map(paragraph).collect::<String>()
     }
 
-    /// What two failures must have in common to be the same: the verdict, and the check of the
-    /// first finding, the place of the panic, or else its first words without names and numbers.
-    pub(crate) fn symptom(&self) -> (Verdict, String) {
-        let text = &self.explanation;
-        if let Some((check, _)) = text.split_once("] ").filter(|_| text.starts_with('[')) {
-            return (self.verdict, check.to_owned());
-        }
-        let is_kept =
-            |word: &&str| text.starts_with("panic at") || !word.contains(char::is_numeric);
-        (self.verdict, text.split_whitespace().take(3).filter(is_kept).collect())
+    /// What two failures must have in common to be the same.
+    pub(crate) fn symptom(&self) -> (Verdict, Option<Symptom>) {
+        (self.verdict, self.findings.first().map(Finding::symptom))
+    }
+
+    /// True if it has the symptom of `other`, and a lost write is to blame in both or in neither.
+    /// A loss may only seem to fit, so it is also enough that the same requests go wrong.
+    pub(crate) fn fails_like(&self, other: &Self) -> bool {
+        let has_loss =
+            |one: &Self| one.evidence.iter().any(|excerpt| excerpt.kind == ExcerptKind::BlamedLoss);
+        let has_same_requests =
+            !self.named_requests().is_empty() && self.named_requests() == other.named_requests();
+        self.symptom() == other.symptom()
+            && (has_loss(self) == has_loss(other) || has_same_requests)
+    }
+
+    /// The ids of the operations that its findings name.
+    pub(crate) fn named_requests(&self) -> Vec<u32> {
+        self.findings.iter().flat_map(|finding| finding.requests.clone()).collect()
     }
 
     /// A summary in one line.

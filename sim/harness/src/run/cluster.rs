@@ -1,5 +1,6 @@
 //! The machines of a run: nodes, which are started again when they end, clients, and the observer.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
@@ -19,6 +20,7 @@ use super::{BoxFuture, Faults, Overseer, lock};
 use crate::effect::{Disturbance, Effect};
 use crate::machine::{ClientNo, Machine, NodeNo};
 use crate::plan::{Link, Stage};
+use crate::report::Finding;
 
 /// The longest time from a node's start until it is ready.
 pub const READY_MS: u64 = 30_000;
@@ -56,6 +58,9 @@ pub trait Servers: Send + Sync + 'static {
     fn detector(&self) -> Option<Detector> {
         None
     }
+
+    /// Completes the `finding` that `node` is not ready in time.
+    fn diagnose(&self, _node: NodeNo, _finding: &mut Finding) {}
 
     /// True if `node` may get an HTTP request twice. `request` is its method and its path.
     #[doc(hidden)]
@@ -99,6 +104,7 @@ pub struct Cluster {
     observer: MachineId,
     states: Mutex<Vec<NodeState>>,
     down_log: Mutex<Vec<Disturbance>>,
+    late: Mutex<BTreeMap<String, Finding>>,
     exits: mpsc::UnboundedSender<NodeNo>,
     pub(crate) overseer: OnceLock<Weak<dyn Overseer>>,
     /// Those of the plan that the run follows. A branch replaces them.
@@ -147,6 +153,7 @@ impl Cluster {
             observer,
             states,
             down_log,
+            late: Mutex::default(),
             exits,
             overseer: OnceLock::new(),
             faults: Mutex::default(),
@@ -331,6 +338,23 @@ impl Cluster {
     /// Waits until every node is ready, for [`Servers::ready_within`] at most. Returns a sentence
     /// for each that is late.
     pub async fn all_ready(&self) -> Vec<String> {
+        self.in_words(self.late_nodes().await)
+    }
+
+    /// Makes the sentences that a [`Workload`](super::Workload) returns, and keeps their findings.
+    pub(crate) fn in_words(&self, late: Vec<Finding>) -> Vec<String> {
+        let sentences = Vec::from_iter(late.iter().map(Finding::to_string));
+        lock(&self.late).extend(sentences.iter().cloned().zip(late));
+        sentences
+    }
+
+    /// The finding of a `sentence` about what has not happened in time.
+    pub(super) fn finding_of(&self, sentence: &str) -> Finding {
+        lock(&self.late).get(sentence).cloned().unwrap_or_else(|| Finding::new(sentence))
+    }
+
+    /// The same with findings.
+    pub(crate) async fn late_nodes(&self) -> Vec<Finding> {
         let (answer, answered) = oneshot::channel();
         let (servers, nodes) = (Arc::clone(&self.servers), self.stage.node_numbers());
         machine::start(self.observer, move || async move {
@@ -341,7 +365,7 @@ impl Cluster {
         late.into_iter().map(|(node, heard)| self.complaint(node, &heard)).collect()
     }
 
-    pub(crate) fn complaint(&self, node: NodeNo, heard: &str) -> String {
+    pub(crate) fn complaint(&self, node: NodeNo, heard: &str) -> Finding {
         let state = &lock(&self.states)[node.index()];
         let words = if state.last_words.is_empty() {
             String::new()
@@ -349,7 +373,10 @@ impl Cluster {
             format!("; its last process that ended by itself said: {}", state.last_words)
         };
         let name = self.stage.machine_name(node.0);
-        format!("node {name} is not ready in time: {heard}{words}")
+        let mut finding = Finding::new(format!("node {name} is not ready in time: {heard}{words}"));
+        finding.machine = Some(name);
+        self.servers.diagnose(node, &mut finding);
+        finding
     }
 }
 

@@ -37,7 +37,7 @@ use crate::page::Event;
 use crate::plan::aim::Aim;
 use crate::plan::step::Step;
 use crate::plan::{Cause, Fault, Length, Plan, Reseed, Stage};
-use crate::report::{Report, STEPS_DROPPED, Verdict};
+use crate::report::{Finding, Report, STEPS_DROPPED, Verdict};
 use crate::subject::Keeping;
 use crate::summary::overlaps::Span;
 
@@ -141,6 +141,8 @@ pub struct Run<E> {
     pub evidence: std::thread::Result<E>,
     /// Sentences about what did not happen in time.
     pub stuck: Vec<String>,
+    /// The same as findings.
+    pub late: Vec<Finding>,
     /// The effects of all faults, ordered by their start.
     pub disturbances: Vec<Disturbance>,
     /// When each fault was in effect. The report has their [overlaps](Report::note_overlaps).
@@ -276,9 +278,10 @@ pub(crate) fn run_with<W: Workload>(
         let faults = lock(&reached).follow(&course, &cluster);
         let mut workload = workload(&cluster, &faults);
         let stuck = drive(&mut workload, &cluster, faults, (course, branch), &reached).await;
+        let stuck = Vec::from_iter(stuck.iter().map(|sentence| cluster.finding_of(sentence)));
         (workload.evidence(), stuck, starling_world::mutant::noted())
     });
-    let (evidence, stuck, mutants) = match finished.output {
+    let (evidence, late, mutants) = match finished.output {
         Ok((evidence, stuck, mutants)) => (Ok(evidence), stuck, mutants),
         Err(panic) => (Err(panic), Vec::new(), BTreeSet::new()),
     };
@@ -308,9 +311,10 @@ pub(crate) fn run_with<W: Workload>(
     report.note_overlaps(&spans);
     let disturbances = injector.map(|faults| faults.take_log()).unwrap_or_default();
     let logged = logs.map(|logs| logs.take()).unwrap_or_default();
+    let stuck = late.iter().map(Finding::to_string).collect();
     let hits = injector.map(|faults| faults.hits()).unwrap_or_default();
     let course = injector.map_or_else(|| Course::of(plan), |faults| faults.course().clone());
-    Run { evidence, stuck, disturbances, spans, trace, report, stage, course, logged, hits }
+    Run { evidence, stuck, late, disturbances, spans, trace, report, stage, course, logged, hits }
 }
 
 async fn drive(

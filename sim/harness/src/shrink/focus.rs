@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::plan::Plan;
 use crate::report::Report;
@@ -11,7 +11,7 @@ use crate::subject::Subject;
 /// A way to cut much at once.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Focus {
-    /// Ends the plan at the last time that the violation names.
+    /// Ends the plan at the time by which the violation has shown.
     Time,
     /// Moves aimed faults to the times at which they began, so that they need no earlier request.
     Aims,
@@ -38,11 +38,14 @@ impl Focus {
         plan: &S::Plan,
         failure: &Report,
     ) -> Option<S::Plan> {
-        let first = failure.explanation.split("\n\n").next()?;
+        let first = failure.findings().first()?;
         let mut text: Value = serde_json::from_str(&plan.to_json()).ok()?;
         match self {
             Self::Subject => return subject.focus(plan, failure).filter(|smaller| smaller != plan),
-            Self::Time => end_at(&mut text, last_time_ms(first)?, &subject.catalog().lists),
+            // It counts from the start of the run, so it is later than that moment in the plan.
+            Self::Time => {
+                end_at(&mut text, first.at_ns?.div_ceil(1_000_000), &subject.catalog().lists)
+            }
             Self::Aims => {
                 for fault in text.get_mut("faults")?.as_array_mut()? {
                     let Some((_, ms)) = failure.aimed_ms.iter().find(|(id, _)| fault["id"] == *id)
@@ -80,10 +83,8 @@ impl Focus {
                 }
             }
             Self::Clients => {
-                let words: Vec<&str> =
-                    first.split(|letter: char| !letter.is_alphanumeric()).collect();
                 let is_named =
-                    |op: &Value| op["client"].as_str().is_some_and(|c| words.contains(&c));
+                    |op: &Value| first.clients.iter().any(|client| op["client"] == json!(client));
                 let operations = text.get_mut("operations")?.as_array_mut()?;
                 operations.retain(is_named);
                 operations.first()?;
@@ -91,16 +92,6 @@ impl Focus {
         }
         subject.fit(plan, subject.read(&text.to_string()).ok()?).filter(|smaller| smaller != plan)
     }
-}
-
-/// The highest time like `12.345s` or `12.345 s` in `text`. It counts from the start of the run, so
-/// it is later than the same moment in the plan.
-fn last_time_ms(text: &str) -> Option<u64> {
-    let text = format!("{text} ").replace('\n', " ").replace(" s ", "s ");
-    let words = text.split(|letter: char| letter.is_whitespace() || ",:;()".contains(letter));
-    let seconds = words.filter_map(|word| word.trim_end_matches('.').strip_suffix('s'));
-    let times = seconds.filter(|number| number.contains('.')).filter_map(|n| n.parse::<f64>().ok());
-    times.map(|seconds| (seconds * 1_000.0).ceil() as u64).max()
 }
 
 /// Drops all that begins after `end_ms`, and ends the faults there.
@@ -117,21 +108,15 @@ fn end_at(text: &mut Value, end_ms: u64, lists: &[&str]) {
             }
         }
     }
-    text["length"] = serde_json::json!({"faults_ms": end_ms, "total_ms": end_ms});
+    text["length"] = json!({"faults_ms": end_ms, "total_ms": end_ms});
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
     fn plan_ends_with_the_last_time_of_the_violation() {
-        let violation = "k: #6 failed at 3.2004s: 3 nodes, timeout 2.000000s.\n  #6  3.1s +0.1s c6";
-        assert_eq!(last_time_ms(violation), Some(3_201));
-        assert_eq!(last_time_ms("no ring after 60 s of faults"), None);
-
         let mut plan = json!({
             "length": {"faults_ms": 9_000, "total_ms": 20_000},
             "operations": [{"at_ms": 10}, {"at_ms": 4_000}],

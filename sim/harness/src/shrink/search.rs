@@ -21,7 +21,6 @@ use crate::report::{Report, Verdict};
 use crate::runner::{Runner, SearchError, save_failure};
 use crate::subject::Subject;
 use crate::sweep::trunk::Trunk;
-use crate::symptom::has_same_requests;
 
 /// The most rounds through all kinds of parts.
 const ROUNDS_MAX: usize = 6;
@@ -106,15 +105,6 @@ impl<'a, S: Subject> Search<'a, S> {
         self.runs < self.runs_max && self.deadline.is_none_or(|end| Instant::now() < end)
     }
 
-    /// The subject may blame a fault that only seems to fit. So a run in which the same requests go
-    /// wrong in the same way counts too.
-    fn is_alike(&self, report: &Report) -> bool {
-        let subject = self.runner.subject;
-        report.symptom() == self.failure.symptom()
-            && (subject.symptom(report) == subject.symptom(&self.failure)
-                || has_same_requests(&report.explanation, &self.failure.explanation))
-    }
-
     /// The place of the first of `plans` that can replace the original.
     fn first_alike(&mut self, plans: &[&S::Plan]) -> Result<Option<usize>, SearchError> {
         let mutated = |plan: &S::Plan| guards::mutated(plan).filter(|_| self.keeps_guards);
@@ -127,7 +117,7 @@ impl<'a, S: Subject> Search<'a, S> {
         )?;
         self.runs += reports.len();
         for (at, (plan, mut report)) in plans.iter().zip(reports).enumerate() {
-            if !self.is_alike(&report) {
+            if !self.runner.is_same_failure(&report, &self.failure) {
                 continue;
             }
             let failure = report.clone();

@@ -122,9 +122,9 @@ impl Subject for Sim {
         plan.details()
     }
 
-    /// Keeps the operations that the violation names, as `#17`.
+    /// Keeps the operations that the violation names.
     fn focus(&self, plan: &Script, failure: &Report) -> Option<Script> {
-        let named = crate::symptom::named(&failure.explanation);
+        let named = failure.named_requests();
         let mut smaller = plan.clone();
         smaller.operations.retain(|operation| named.contains(&operation.id));
         Some(smaller)
@@ -133,12 +133,6 @@ impl Subject for Sim {
     fn guesses(&self, plan: &Script, failure: &Report) -> Vec<Script> {
         let named = self.focus(plan, failure).filter(|_| !plan.trial && self.script.is_none());
         named.map(|named| races::pairs(&named)).unwrap_or_default()
-    }
-
-    fn symptom(&self, failure: &Report) -> String {
-        let is_loss = failure.evidence.iter().any(|excerpt| excerpt.is_proof);
-        crate::symptom::detail(&failure.explanation)
-            + if is_loss { ", by a lost write" } else { "" }
     }
 
     fn missing_inputs(&self, plan: &Script) -> Vec<String> {

@@ -1,7 +1,7 @@
 //! The failures of a sweep, grouped by what is wrong, for people and for programs.
 //!
 //! One bug can violate several invariants, and other ones in each run. So runs are in one group if
-//! they share a violated invariant or the place of a panic, directly or through other runs.
+//! they share the [symptom](Symptom) of a finding, directly or through other runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -12,12 +12,16 @@ use serde_json::json;
 
 use super::tolerated::Tolerated;
 use crate::plan::Plan;
-use crate::report::Report;
-use crate::symptom;
+use crate::report::symptom::Symptom;
+use crate::report::{Finding, Report};
+use crate::text::shorten;
+
+/// If a check fails with more errors than this, they hold names or data, and make one group.
+const ERRORS_MAX: usize = 8;
 
 /// A run that failed.
 #[derive(Clone, Debug)]
-pub struct Finding {
+pub struct FailedRun {
     /// The seed, or the file of the plan.
     pub run: String,
     /// The file of its plan.
@@ -30,7 +34,7 @@ pub struct Finding {
     pub needs: Option<String>,
 }
 
-impl Finding {
+impl FailedRun {
     /// The kinds of faults and requests in `plan`, for [`needs`](Self::needs).
     pub fn kinds_in(plan: &impl Plan) -> String {
         let faults: BTreeSet<String> = plan
@@ -53,14 +57,17 @@ impl Finding {
     /// The fingerprint for people: invariants have their names.
     pub(crate) fn title(&self) -> String {
         let names: Vec<&str> = self.report.violated.values().map(String::as_str).collect();
-        let Report { verdict, explanation, .. } = &self.report;
-        let Some(error) = symptom::last_error(explanation).filter(|_| names.is_empty()) else {
+        let lead = self.report.findings().first().filter(|lead| lead.location.is_none());
+        let Some((lead, error)) = lead.and_then(|lead| Some((lead, lead.error.as_ref()?))) else {
             return self.describe(names.join(", "));
         };
-        let end = crate::page::split(explanation).0;
+        if !names.is_empty() {
+            return format!("{}: {}", self.describe(names.join(", ")), shorten(error, 120));
+        }
+        let (verdict, end) = (self.report.verdict.name(), crate::page::split(&lead.text).0);
         let needs = self.needs.as_ref().map(|needs| format!(", needs {needs}")).unwrap_or_default();
-        let error = crate::text::shorten(&error.trim().replace('`', "'"), 160);
-        format!("{}: {}, after `{error}`{needs}", verdict.name(), end.trim_end_matches('.'))
+        let error = shorten(&error.replace('`', "'"), 160);
+        format!("{verdict}: {}, after `{error}`{needs}", end.trim_end_matches('.'))
     }
 
     fn describe(&self, invariants: String) -> String {
@@ -74,19 +81,15 @@ impl Finding {
         format!("{}: {what}{}", verdict.name(), needs.unwrap_or_default())
     }
 
-    /// What it may share with other runs of the same bug.
-    fn symptoms(&self) -> BTreeSet<String> {
-        let Report { verdict, violated, explanation, .. } = &self.report;
-        let words = explanation.split_whitespace();
-        if explanation.starts_with("panic at ") {
-            BTreeSet::from([words.take(3).collect()])
-        } else if violated.is_empty() {
-            // Words with digits are names, counts and times.
-            let words = words.take(4).filter(|word| !word.contains(|c: char| c.is_ascii_digit()));
-            BTreeSet::from([words.chain([verdict.name(), &symptom::detail(explanation)]).collect()])
-        } else {
-            violated.values().cloned().collect()
+    /// The findings that it may share with other runs of the same bug. All that follows a panic
+    /// says nothing.
+    fn telling_findings(&self) -> Vec<&Finding> {
+        let all = self.report.findings();
+        let has_panicked = all.first().is_some_and(|lead| lead.location.is_some());
+        if has_panicked || self.report.violated.is_empty() {
+            return Vec::from_iter(all.first());
         }
+        all.iter().filter(|finding| finding.invariant.is_some()).collect()
     }
 }
 
@@ -94,7 +97,7 @@ impl Finding {
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
     /// The runs that failed.
-    pub failed: Vec<Finding>,
+    pub failed: Vec<FailedRun>,
     /// The others, with their times.
     pub passed: BTreeMap<String, Duration>,
     /// What identifies all runs.
@@ -105,9 +108,9 @@ impl Findings {
     /// The failures that most likely show one bug, as places in [`failed`](Self::failed). The first
     /// of a group stands for it.
     pub fn groups(&self) -> Vec<Vec<usize>> {
-        let mut groups: Vec<(BTreeSet<String>, Vec<usize>)> = Vec::new();
-        for (place, finding) in self.failed.iter().enumerate() {
-            let (mut symptoms, mut places) = (finding.symptoms(), vec![place]);
+        let mut groups: Vec<(BTreeSet<Symptom>, Vec<usize>)> = Vec::new();
+        for (place, mut symptoms) in self.symptoms().into_iter().enumerate() {
+            let mut places = vec![place];
             let own = symptoms.clone();
             for (known, runs) in groups.extract_if(.., |(known, _)| !known.is_disjoint(&own)) {
                 symptoms.extend(known);
@@ -121,8 +124,34 @@ impl Findings {
         groups
     }
 
+    /// The symptoms of each failed run.
+    fn symptoms(&self) -> Vec<BTreeSet<Symptom>> {
+        let mut of_invariants: BTreeMap<&String, BTreeSet<Symptom>> = BTreeMap::new();
+        for finding in self.failed.iter().flat_map(FailedRun::telling_findings) {
+            if let Some(invariant) = &finding.invariant {
+                of_invariants
+                    .entry(invariant)
+                    .or_default()
+                    .insert(finding.symptom().of_any_check());
+            }
+        }
+        let symptom = |finding: &Finding| match &finding.invariant {
+            Some(name) if of_invariants[name].len() > ERRORS_MAX => Symptom::of_invariant(name),
+            Some(_) | None => finding.symptom().of_any_check(),
+        };
+        let mut all = Vec::new();
+        for run in &self.failed {
+            let mut own = BTreeSet::from_iter(run.telling_findings().into_iter().map(symptom));
+            if own.is_empty() {
+                own.extend(run.report.violated.values().map(|name| Symptom::of_invariant(name)));
+            }
+            all.push(own);
+        }
+        all
+    }
+
     /// The runs of each of the [groups](Self::groups).
-    pub(crate) fn grouped(&self) -> impl Iterator<Item = Vec<&Finding>> {
+    pub(crate) fn grouped(&self) -> impl Iterator<Item = Vec<&FailedRun>> {
         let runs = |places: Vec<usize>| places.into_iter().map(|at| &self.failed[at]).collect();
         self.groups().into_iter().map(runs)
     }
@@ -134,7 +163,7 @@ impl Findings {
 
     /// What [`json`](Self::json) prints.
     pub(crate) fn value(&self) -> serde_json::Value {
-        let group = |findings: Vec<&Finding>| {
+        let group = |findings: Vec<&FailedRun>| {
             let runs: Vec<_> = findings
                 .iter()
                 .map(|finding| json!({ "run": finding.run, "again": finding.again }))
@@ -148,6 +177,7 @@ impl Findings {
                 "points": violated.keys().collect::<Vec<_>>(),
                 "invariants": violated.values().collect::<Vec<_>>(),
                 "explanation": first.with_evidence(&first.explanation),
+                "findings": first.findings(),
                 "runs": runs,
             })
         };
@@ -290,8 +320,8 @@ mod tests {
         ["lost-write", "", "convergence", "resurrection", "", "stale-read"][usize::from(point) - 1]
     }
 
-    fn finding(run: &str, points: &[u8], explanation: &str) -> Finding {
-        Finding {
+    fn finding(run: &str, points: &[u8], explanation: &str) -> FailedRun {
+        FailedRun {
             run: run.to_owned(),
             plan: PathBuf::from(format!("{run}.json")),
             again: format!("cargo sim replay {run}"),
@@ -351,5 +381,23 @@ mod tests {
         let mut groups = Findings { failed, ..Findings::default() }.groups();
         groups.sort();
         assert_eq!(groups, [vec![0, 2, 3], vec![1], vec![4, 5], vec![6], vec![7, 8]]);
+    }
+
+    #[test]
+    fn errors_of_a_script_make_groups_unless_they_hold_names() {
+        let groups = |errors: &[String]| {
+            let mut failed = Vec::new();
+            for error in errors {
+                let mut run = finding("0", &[1], "");
+                let lead = Finding::new("it fails").with_output(vec![error.clone()]);
+                run.report.set_findings(vec![Finding { invariant: Some(name(1).into()), ..lead }]);
+                failed.push(run);
+            }
+            Findings { failed, ..Findings::default() }.groups().len()
+        };
+        let counts = [2, 4, 1, 5].map(|got| format!("expected 3 mails, got {got}"));
+        assert_eq!(groups(&counts), 2);
+        let names = Vec::from_iter(('a'..='z').map(|name| format!("{name} has no mail")));
+        assert_eq!([groups(&names[..ERRORS_MAX]), groups(&names[..=ERRORS_MAX])], [ERRORS_MAX, 1]);
     }
 }

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use super::findings::Finding;
-use crate::report::{Report, Verdict};
+use super::findings::FailedRun;
+use crate::report::{ExcerptKind, Report, Verdict};
 
 /// A check, or `crash`, and a text that its failure shows.
 #[derive(Clone, Debug)]
@@ -26,7 +26,7 @@ impl fmt::Display for KnownFailure {
 }
 
 /// The known failures of a sweep, each with its runs.
-pub(crate) struct Tolerated<'a>(Vec<(&'a KnownFailure, Vec<Finding>)>);
+pub(crate) struct Tolerated<'a>(Vec<(&'a KnownFailure, Vec<FailedRun>)>);
 
 impl<'a> Tolerated<'a> {
     pub(crate) fn new(known: &'a [KnownFailure]) -> Self {
@@ -34,7 +34,7 @@ impl<'a> Tolerated<'a> {
     }
 
     /// The list to which `report` belongs. `None`: one of its failed checks is not known.
-    pub(crate) fn runs_like(&mut self, report: &Report) -> Option<&mut Vec<Finding>> {
+    pub(crate) fn runs_like(&mut self, report: &Report) -> Option<&mut Vec<FailedRun>> {
         let place = |(check, text): (&str, String)| {
             let text = in_one_line(&text);
             self.0
@@ -45,7 +45,7 @@ impl<'a> Tolerated<'a> {
         Some(&mut self.0[*places.first()?].1)
     }
 
-    pub(crate) fn runs(&self) -> impl Iterator<Item = &Finding> {
+    pub(crate) fn runs(&self) -> impl Iterator<Item = &FailedRun> {
         self.0.iter().flat_map(|(_, runs)| runs)
     }
 
@@ -75,16 +75,18 @@ fn failures(report: &Report) -> Vec<(&str, String)> {
         Verdict::Crash => vec![(Verdict::Crash.name(), String::new())],
         Verdict::Safety | Verdict::Liveness => Vec::new(),
     };
-    for paragraph in report.explanation.split("\n\n") {
-        let check =
-            report.violated.values().find(|name| paragraph.starts_with(&format!("[{name}] ")));
-        let new = check.filter(|check| all.iter().all(|(known, _)| known != check));
-        all.extend(new.map(|check| (check.as_str(), String::new())));
-        all.last_mut().into_iter().for_each(|(_, text)| text.extend([paragraph, "\n"]));
+    for finding in report.findings() {
+        let check = finding.invariant.as_deref();
+        let known = all.iter().position(|(known, _)| check.is_none_or(|check| check == *known));
+        match (known, check) {
+            (Some(place), _) => all[place].1 += &format!("{finding}\n"),
+            (None, Some(check)) => all.push((check, format!("{finding}\n"))),
+            (None, None) => {}
+        }
     }
     // Most stacks are the same whatever has failed.
     let mut report = report.clone();
-    report.evidence.retain(|excerpt| !excerpt.title.starts_with(crate::report::THREADS));
+    report.evidence.retain(|excerpt| excerpt.kind != ExcerptKind::Threads);
     all.first_mut().into_iter().for_each(|(_, text)| *text = report.with_evidence(text));
     all
 }

@@ -3,10 +3,8 @@
 use std::panic::{self, AssertUnwindSafe, PanicHookInfo};
 use std::sync::{Arc, Mutex, PoisonError};
 
-#[cfg(madsim)]
-use starling_world::failure;
-
-use crate::report::{Report, Verdict};
+use super::process::Muted;
+use crate::report::{Finding, Location, Report, Verdict};
 
 /// A run with this event has ended at a limit of the simulation. Its program is not to blame.
 const NOT_SIMULATED: &str = "not_simulated";
@@ -21,39 +19,47 @@ pub fn guarded(run: impl FnOnce() -> Report) -> Report {
 
 /// Like [`guarded`], for a run that returns more than its report. `None`: it did not return.
 pub fn guarded_with<T>(run: impl FnOnce() -> (Report, T)) -> (Report, Option<T>) {
-    let first: Arc<Mutex<Option<String>>> = Arc::default();
-    let noted = Arc::clone(&first);
+    let seen: Arc<Mutex<Panics>> = Arc::default();
+    let noted = Arc::clone(&seen);
     let usual = Arc::new(panic::take_hook());
     let outer = Arc::clone(&usual);
     let backtraces = std::env::var_os("RUST_BACKTRACE").is_some();
     panic::set_hook(Box::new(move |info| {
-        let mut noted = noted.lock().unwrap_or_else(PoisonError::into_inner);
         let failure = failure(info);
         let is_plain = failure.is_none();
-        noted.get_or_insert_with(|| failure.unwrap_or_else(|| describe(info)));
-        drop(noted);
-        #[cfg(madsim)]
-        starling_world::note_panic(info);
+        let noted = || noted.lock().unwrap_or_else(PoisonError::into_inner);
+        noted().first.get_or_insert_with(|| failure.unwrap_or_else(|| describe(info)));
+        noted().muted = None;
         if backtraces && is_plain {
             usual(info);
+        }
+        #[cfg(madsim)]
+        {
+            starling_world::note_panic(info);
+            noted().muted = starling_world::fence::lifted(Muted::begin);
         }
     }));
     let ended = panic::catch_unwind(AssertUnwindSafe(run));
     panic::set_hook(Box::new(move |info| outer(info)));
-    let panicked = first.lock().unwrap_or_else(PoisonError::into_inner).take();
-    match (ended, panicked) {
-        (Ok((report, more)), None) => (exempted(report), Some(more)),
-        (Ok((report, more)), Some(panicked)) => {
-            let explanation = format!("{panicked}\n\n{}", report.explanation).trim_end().to_owned();
-            let is_ours = report.events.contains_key(NOT_SIMULATED);
-            let verdict = if is_ours { Verdict::Harness } else { Verdict::Crash };
-            (Report { verdict, explanation, ..report }, Some(more))
-        }
-        (Err(_), panicked) => {
-            let panicked = panicked.unwrap_or_else(|| "a panic without a message".to_owned());
-            (Report::broken(Verdict::Crash, panicked), None)
-        }
-    }
+    let panicked = std::mem::take(&mut *seen.lock().unwrap_or_else(PoisonError::into_inner)).first;
+    let Ok((mut report, more)) = ended else {
+        let mut report = Report::broken(Verdict::Crash, String::new());
+        report.set_findings(vec![panicked.unwrap_or(Finding::new("a panic without a message"))]);
+        return (report, None);
+    };
+    report.adopt_explanation();
+    let Some(panicked) = panicked else { return (exempted(report), Some(more)) };
+    let is_ours = report.events.contains_key(NOT_SIMULATED);
+    report.lead_with(if is_ours { Verdict::Harness } else { Verdict::Crash }, panicked);
+    (report, Some(more))
+}
+
+/// What the panic hook has seen.
+#[derive(Default)]
+struct Panics {
+    first: Option<Finding>,
+    /// After a panic, madsim prints the place in the simulator at which the task was spawned.
+    muted: Option<Muted>,
 }
 
 /// A lack of progress is the simulation's if a program has died after the refusal of a feature, and
@@ -64,29 +70,34 @@ fn exempted(mut report: Report) -> Report {
         fatal.filter(|name| !report.events.contains_key(&format!("survived_{name}"))).collect();
     if report.verdict == Verdict::Liveness && !fatal.is_empty() {
         let names = fatal.join(", ");
-        report.explanation = format!(
-            "a program ends each time that the simulation refuses {names}, which Linux grants.\n\n{}",
-            report.explanation
+        let text = format!(
+            "a program ends each time that the simulation refuses {names}, which Linux grants."
         );
-        report.verdict = Verdict::Harness;
+        report.lead_with(Verdict::Harness, Finding::new(text));
         report.violated.clear();
     }
     report
 }
 
+/// Why the run ends, if the panic only carries that.
+#[cfg(madsim)]
+fn failure(info: &PanicHookInfo<'_>) -> Option<Finding> {
+    let typed = starling_world::failure_as::<Finding>(info).cloned();
+    typed.or_else(|| starling_world::failure(info).map(Finding::new))
+}
+
 #[cfg(not(madsim))]
-fn failure(_: &PanicHookInfo<'_>) -> Option<String> {
+fn failure(_: &PanicHookInfo<'_>) -> Option<Finding> {
     None
 }
 
-fn describe(info: &PanicHookInfo<'_>) -> String {
+fn describe(info: &PanicHookInfo<'_>) -> Finding {
     let payload = info.payload();
     let text = payload.downcast_ref::<&str>().copied();
     let message = text
         .or_else(|| payload.downcast_ref::<String>().map(String::as_str))
         .unwrap_or("no message");
-    let place = info.location().map_or_else(String::new, |at| format!(" at {at}"));
-    format!("panic{place}: {message}")
+    Finding::panic(info.location().map(Location::from), message)
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ use crate::report::{Report, Verdict};
 use process::{Child, Ended, Exit};
 
 pub use crate::summary::checks::{Cases, Checks};
-pub use crate::summary::findings::{Finding, Findings};
+pub use crate::summary::findings::{FailedRun, FailedRun as Finding, Findings};
 pub use crate::summary::overlaps::Span;
 pub use guard::{guarded, guarded_with};
 

@@ -123,6 +123,26 @@ pub fn mute() {
     }
 }
 
+/// While this exists, stderr is [muted](mute).
+pub(super) struct Muted(std::os::fd::OwnedFd);
+
+impl Muted {
+    /// `None`: stderr is closed.
+    #[cfg(madsim)]
+    pub(super) fn begin() -> Option<Self> {
+        let usual = std::os::fd::AsFd::as_fd(&std::io::stderr()).try_clone_to_owned().ok()?;
+        mute();
+        Some(Self(usual))
+    }
+}
+
+impl Drop for Muted {
+    fn drop(&mut self) {
+        // SAFETY: both descriptors are open.
+        unsafe { libc::dup2(self.0.as_raw_fd(), libc::STDERR_FILENO) };
+    }
+}
+
 /// Keeps all descriptors but the standard three from the next program of this process.
 pub fn close_on_exec() {
     let entries = std::fs::read_dir("/dev/fd").into_iter().flatten().flatten();

@@ -5,7 +5,7 @@
 //!   its heartbeats on, so few probes are needed.
 //! - `relayed-ping`: a node that asks another one to ping a third gets the response.
 
-use super::{Span, Watch, violation};
+use super::{Span, Watch};
 use crate::history::{Health, Process};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
@@ -77,7 +77,7 @@ impl Watch<'_> {
                     self.wrong_belief(observer, node, span, |state| state == Health::Up).or(often)
                 {
                     let (from, until) = (seconds(core.from_ns), seconds(core.until_ns));
-                    found.report(BRIDGED, violation(format!("{wrong}. From {from} to {until}, only links of {} were cut, and another node reached both sides.", core.outside[0])));
+                    found.report_at(BRIDGED, core.until_ns, format!("{wrong}. From {from} to {until}, only links of {} were cut, and another node reached both sides.", core.outside[0]));
                 }
             }
         }
@@ -107,11 +107,12 @@ impl Watch<'_> {
             let mut later = notes[at..].iter().take_while(|later| later.at_ns <= to_ns);
             if !later.any(|later| (later.node, later.what) == (note.node, Noted::Pong(member))) {
                 let (node, at) = (note.node, seconds(note.at_ns));
-                found.report(
+                found.report_at(
                     RELAYED,
-                    violation(format!(
+                    to_ns,
+                    format!(
                         "at {at}, {node} asked {helper} to ping {member}, and got no response."
-                    )),
+                    ),
                 );
             }
         }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{FOUND, Span, Watch, is_gone, is_mild, name, violation};
+use super::{FOUND, Span, Watch, is_gone, is_mild, name};
 use crate::history::{Disturbance, Effect, Health, Process};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
@@ -110,7 +110,7 @@ impl Watch<'_> {
         let (check, right) = if is_outside { (FOUND, "down") } else { (CORE_UP, "up") };
         let bound = seconds(last_ns - core.from_ns);
         let words = format!("{wrong}, and had {bound} to mark it {right}. {}", circumstances(core));
-        found.report(check, violation(words));
+        found.report_at(check, core.until_ns, words);
         false
     }
 
@@ -163,7 +163,7 @@ impl Watch<'_> {
                 "{node} is silent from {since} on. {} pings it at {at}, and asks a helper {later} later.",
                 observer.node
             );
-            found.report(PROBE, violation(words));
+            found.report_at(PROBE, down.to_ns, words);
         }
     }
 

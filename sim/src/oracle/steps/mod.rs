@@ -62,7 +62,6 @@ mod writes;
 
 use std::collections::BTreeMap;
 
-use super::Violation;
 use super::story::{Story, seconds};
 use crate::events::node;
 use crate::history::{Did, Disturbance, Effect, Fault, KeyIndex, Step, Target};
@@ -185,8 +184,7 @@ impl From<&Note> for Moment {
 fn report(found: &mut Ledger, check: Check, at: impl Into<Moment>, words: &str) {
     let Moment(node, at_ns) = at.into();
     let explanation = format!("{node} {words}, at {}.", seconds(at_ns));
-    let (ops, story) = (Vec::new(), Vec::new());
-    found.report(check, Violation { point: check.point, key: None, ops, explanation, story });
+    found.report_at(check, at_ns, explanation);
 }
 
 /// Counts a case as checked, and reports it unless it `holds`.

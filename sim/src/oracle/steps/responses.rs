@@ -131,7 +131,7 @@ mod tests {
         check_reads(&Vec::from_iter(&evidence.protocol.notes), &mut found);
         check_offers(&evidence, &mut found);
         check_rounds(&evidence, &mut found);
-        found.violations.into_iter().map(|(check, _)| check).collect()
+        found.violations.into_iter().map(|found| found.check).collect()
     }
 
     #[test]

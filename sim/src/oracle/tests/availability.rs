@@ -127,7 +127,7 @@ impl Run {
     /// [`VIOLATION`], else the reason of an exemption, else [`CHECKED`].
     fn verdict(&self, name: &str) -> &'static str {
         let (ledger, _) = judge_observed(&self.0).unwrap();
-        if ledger.violations.iter().any(|(check, _)| check.name == name) {
+        if ledger.violations.iter().any(|found| found.check.name == name) {
             return VIOLATION;
         }
         let cases = ledger.cases.keys().filter(|(check, _)| check.name == name);

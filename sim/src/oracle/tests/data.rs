@@ -18,7 +18,7 @@ fn observed(text: &str) -> Observed {
 /// "violation", or the exemption of a case of the check `name`, or "ok", or "no case".
 pub(super) fn verdict(observed: &Observed, name: &str) -> &'static str {
     let (ledger, _) = judge_observed(observed).unwrap();
-    if ledger.violations.iter().any(|(check, _)| check.name == name) {
+    if ledger.violations.iter().any(|found| found.check.name == name) {
         return "violation";
     } else if ledger.late.keys().any(|check| check.name == name) {
         return "late";

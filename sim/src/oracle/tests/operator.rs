@@ -16,7 +16,7 @@ fn verdict(evidence: &Observed, name: &str) -> &'static str {
         assert_eq!(cases, []);
         return "no case";
     };
-    let is_violated = found.violations.iter().any(|(check, _)| check.name == name);
+    let is_violated = found.violations.iter().any(|found| found.check.name == name);
     if is_violated { "violation" } else { exemption.unwrap_or("ok") }
 }
 
@@ -175,6 +175,6 @@ fn a_linearizable_bucket_that_was_not_counted_is_an_exempt_case() {
             check.name == "bucket-count" && *reason == Some("short-timeout")
         };
         assert_eq!(found.cases.keys().any(is_exempt), lacks_registers);
-        assert!(found.violations.iter().any(|(check, _)| check.name == "bucket-count"));
+        assert!(found.violations.iter().any(|found| found.check.name == "bucket-count"));
     }
 }

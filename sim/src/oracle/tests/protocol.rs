@@ -72,7 +72,7 @@ fn keeping(mut observed: Observed, at: u32) -> Observed {
 /// [`FAILS`], or else an exemption that the check counted, or else [`PASSES`].
 fn verdict(name: &str, observed: &Observed) -> &'static str {
     let (ledger, _) = judge_observed(observed).unwrap();
-    if ledger.violations.iter().any(|(check, _)| check.name == name) {
+    if ledger.violations.iter().any(|found| found.check.name == name) {
         assert!(ledger.cases_of(name, None) > 0, "{name} fails in a case that it did not count");
         return FAILS;
     }
@@ -386,7 +386,8 @@ fn a_check_has_the_class_of_its_violation() {
         Probe::Trees { node: NodeNo(2), wrong: None },
     ];
     let (ledger, _) = judge_observed(&observed).unwrap();
-    let found: Vec<_> = ledger.violations.iter().map(|(c, _)| (c.name, c.is_liveness)).collect();
+    let found: Vec<_> =
+        ledger.violations.iter().map(|one| (one.check.name, one.check.is_liveness)).collect();
     assert_eq!(
         found,
         [

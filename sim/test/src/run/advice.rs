@@ -5,7 +5,7 @@ use std::time::Duration;
 use starling_harness::Fault;
 use starling_harness::internal::Date;
 use starling_harness::output::Status;
-use starling_harness::report::{Outcomes, Report, Verdict};
+use starling_harness::report::{Finding, Outcomes, Report, Verdict};
 use starling_harness::subject::{Keeping, Subject as _};
 use starling_harness::sweep::{self, Options};
 
@@ -16,9 +16,10 @@ use crate::file::workload::Model;
 /// The default of `sweep --count`.
 const SEEDS: u64 = 200;
 
-/// What differs here from a real machine, and may explain the output in `text`.
-pub(super) fn cause(text: &str, has_image: bool) -> Option<String> {
-    let letters = text.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
+/// What differs here from a real machine, and may explain `finding`. Its words hold what programs
+/// and the system have said.
+pub(super) fn cause(finding: &Finding, has_image: bool) -> Option<String> {
+    let letters = finding.to_string().to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
     let has = |words: &str| words.split(' ').any(|word| letters.contains(word));
     let is_untimely =
         has("notyetvalid notvalidyet notvalidbefore notvaliduntil notyetactiv nottimevalid")
@@ -30,7 +31,7 @@ pub(super) fn cause(text: &str, has_image: bool) -> Option<String> {
             Date::tomorrow()
         ));
     }
-    let advice = if has("endswithexitcode0") {
+    let advice = if finding.exit_code == Some(0) {
         "If this service is meant to end, give it `one_shot: true`. If it has tests, `script: true`."
     } else if has("connectionrefused econnrefused") && has("localhost 127001") {
         "Each service has a machine of its own, so call it by its name. Scripts and clients also \
@@ -43,7 +44,7 @@ pub(super) fn cause(text: &str, has_image: bool) -> Option<String> {
     } else if has("readonly") {
         "Real files cannot be changed. Remove what earlier runs left in this folder, or give the \
          program a copy with `volumes` or `files`."
-    } else if has("exitcode127") {
+    } else if finding.exit_code == Some(127) {
         "A program does not inherit your PATH. If the command is installed, set `PATH` in \
          `environment`."
     } else if has("nosuchfile") {

@@ -178,7 +178,7 @@ mod tests {
                 "message": "a\nb", "location": { "file": "a.go", "begin_line": 7 }, "details": [1],
             }});
             let stated = parse(line.to_string().as_bytes()).unwrap().remove(0);
-            assert_eq!((&*stated.name, &*stated.details), ("a\\nb", "at a.go:7\n[1]"));
+            assert_eq!((&*stated.name, &*stated.details.text), ("a\\nb", "at a.go:7\n[1]"));
             (stated.demand, stated.holds)
         };
         assert_eq!(meaning("always", true, true), (Demand::Always, Some(true)));

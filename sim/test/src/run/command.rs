@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 use starling_guest::internal::Child;
+use starling_harness::report::Finding;
 use starling_world::{system, time};
 
 use super::client::{Miss, Reply, Request};
-use super::{service, with_output};
+use super::{ended, service};
 use crate::file::runner::Runner;
 use crate::file::text::shown;
 
@@ -41,29 +42,33 @@ pub(super) async fn send(
     }
     child.send(format!("{asked}\n").into_bytes());
     let next = time::timeout_at(deadline, child.next()).await;
-    let about = |what: &str| with_output(&format!("the client {what}"), &child.last_output());
+    let about =
+        |what: &str| Finding::new(format!("the client {what}")).with_output(child.last_output());
     let line = match next {
         Ok(Ok(line)) => line,
         Ok(Err(exit)) if may_exit || exit.is_cut_off => {
-            return Err(Miss::Unknown(about(&format!("ends with {}", exit.words))));
+            return Err(Miss::Unknown(about(&format!("ends with {}", exit.words)).to_string()));
         }
-        Ok(Err(exit)) => system::fail(about(&format!(
-            "ends with {}. Let it print {{\"status\": \"unknown\"}} after an error, or give the \
-             workload `restart: always`.",
-            exit.words
-        ))),
+        Ok(Err(exit)) => {
+            let text = format!(
+                "the client ends with {}. Let it print {{\"status\": \"unknown\"}} after an error, \
+                 or give the workload `restart: always`.",
+                exit.words
+            );
+            ended(text, &exit, child.last_output()).fail()
+        }
         Err(_) => {
-            return Err(Miss::Unknown(about(&format!(
-                "prints and flushes no JSON with a `status` within {limit:?}"
-            ))));
+            return Err(Miss::Unknown(
+                about(&format!("prints and flushes no JSON with a `status` within {limit:?}"))
+                    .to_string(),
+            ));
         }
     };
     let mut reply: Value = serde_json::from_slice(&line).expect("`is_reply` has read it");
     let why = shown(reply["error"].as_str().unwrap_or("the client names no `error`"));
     let needs_value = ["read", "cas", "acquire", "dequeue"].contains(&request.name.as_str());
-    let wrong = |what: &str| {
-        system::fail(about(&format!("{what}: {}", shown(&String::from_utf8_lossy(&line)))))
-    };
+    let wrong =
+        |what: &str| about(&format!("{what}: {}", shown(&String::from_utf8_lossy(&line)))).fail();
     let result = match reply["status"].as_str() {
         _ if reply.get("id").is_some_and(|id| *id != asked["id"]) => {
             wrong("responds with another `id`")

@@ -229,11 +229,7 @@ async fn execute(program: Program, words: Vec<String>, mut reply: oneshot::Sende
                 Ok(line) => output.extend(line.into_iter().chain([b'\n'])),
                 Err(exit) => {
                     output.pop();
-                    let errors = child
-                        .last_output()
-                        .lines()
-                        .filter_map(|line| Some(line.strip_prefix("    ")?.to_owned() + "\n"))
-                        .collect();
+                    let errors = child.last_output().into_iter().map(|line| line + "\n").collect();
                     return Reply { code: exit.code.unwrap_or(TRY_AGAIN), errors, output };
                 }
             }

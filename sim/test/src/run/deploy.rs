@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use starling_guest::internal::Child;
 use starling_harness::Role;
+use starling_harness::report::Finding;
 use starling_world::time;
 
 use super::assertions::tapped;
 use super::service::planted;
-use super::with_output;
 use crate::file::File;
 use crate::file::service::Hook;
 
@@ -43,5 +43,6 @@ async fn migrate(file: &'static File, place: usize, step: usize) -> Result<(), S
         Ok(exit) => format!("ends with {}", exit.words),
         Err(_) => format!("takes more than the `ready_timeout` of {:?}", file.ready_timeout),
     };
-    Err(with_output(&format!("its command in line {line} {what}"), &child.last_output()))
+    let finding = Finding::new(format!("its command in line {line} {what}"));
+    Err(finding.with_output(child.last_output()).to_string())
 }

@@ -11,7 +11,7 @@ use starling_events::world;
 use starling_guest::internal::UNKNOWN_HOST;
 use starling_harness::page::{Story, Told};
 use starling_harness::plan::Plan as _;
-use starling_harness::report::{Report, Verdict};
+use starling_harness::report::{Finding, Report, Verdict};
 use starling_harness::subject::Subject as _;
 use starling_harness::sweep::{self, Summary};
 use starling_harness::{Fault, Faults, Sim, output};
@@ -95,13 +95,6 @@ struct Doctor<'a> {
     longest: Duration,
 }
 
-/// What is wrong with a run.
-struct Finding {
-    /// The place of the service, if one is to blame.
-    service: Option<usize>,
-    text: String,
-}
-
 impl Doctor<'_> {
     fn services(&mut self) {
         let services = &self.file.services;
@@ -109,7 +102,7 @@ impl Doctor<'_> {
             .iter()
             .enumerate()
             .filter_map(|(at, one)| Some((at, self.missing(&one.missing)?)));
-        let mut failed: BTreeMap<usize, String> = missing.collect();
+        let mut failed: BTreeMap<usize, Finding> = missing.collect();
         loop {
             self.put_aside(&failed);
             let (findings, story) = self.examine("services", |_| {});
@@ -119,11 +112,11 @@ impl Doctor<'_> {
                 break;
             }
             let blamed =
-                findings.iter().rev().filter_map(|one| Some((one.service?, one.text.clone())));
+                findings.iter().rev().filter_map(|one| Some((self.service_of(one)?, one.clone())));
             failed = blamed.filter(|(at, _)| !self.idle.contains(at)).collect();
             if failed.is_empty() {
                 self.idle.extend(0..services.len());
-                return self.fail("the services", &findings[0].text);
+                return self.fail("the services", &findings[0], false);
             }
         }
         for (_, one) in services.iter().enumerate().filter(|(at, _)| !self.idle.contains(at)) {
@@ -156,11 +149,11 @@ impl Doctor<'_> {
     }
 
     /// Reports these services, and leaves them and all that depend on them out of later runs.
-    fn put_aside(&mut self, failed: &BTreeMap<usize, String>) {
+    fn put_aside(&mut self, failed: &BTreeMap<usize, Finding>) {
         let services = &self.file.services;
-        for (at, text) in failed {
+        for (at, finding) in failed {
             self.idle.insert(*at);
-            self.fail(&format!("service {}", services[*at].name), text);
+            self.fail(&format!("service {}", services[*at].name), finding, services[*at].has_image);
         }
         let needs = services
             .iter()
@@ -179,22 +172,28 @@ impl Doctor<'_> {
 
     /// Examines the workload or a script. True if it works.
     fn clients(&mut self, title: &str, missing: &[Problem], add: impl FnOnce(&mut Sim)) -> bool {
-        if let Some(text) = self.missing(missing) {
-            self.fail(title, &text);
+        if let Some(finding) = self.missing(missing) {
+            self.fail(title, &finding, false);
             return false;
         } else if !self.idle.is_empty() {
             output::line(&format!("not run    {title}: it needs the services"));
             return false;
         }
         let (findings, story) = self.examine(title, add);
-        let texts: Vec<&str> = findings.iter().map(|one| one.text.as_str()).collect();
         match findings.first() {
             None => {
                 let remark = advice::errors(&story.report).filter(|_| title == "workload");
                 output::line(&format!("ok         {title}{}", remark.unwrap_or_default()));
             }
-            Some(Finding { service: Some(_), .. }) => self.fail(title, &texts.join("\n")),
-            Some(_) => self.fail(title, &(texts.join("\n") + &self.outputs(&story))),
+            Some(first) => {
+                let texts = Vec::from_iter(findings.iter().map(Finding::to_string));
+                let mut all = Finding::new(texts.join("\n"));
+                all.exit_code = findings.iter().find_map(|one| one.exit_code);
+                if self.service_of(first).is_none() {
+                    all.text += &self.outputs(&story);
+                }
+                self.fail(title, &all, false);
+            }
         }
         findings.is_empty()
     }
@@ -227,49 +226,32 @@ impl Doctor<'_> {
         summary.add("1", &first.report);
         let hosts = first.report.events.keys().filter_map(|name| name.strip_prefix(UNKNOWN_HOST));
         self.unknown_hosts.extend(hosts.map(str::to_owned));
-        let untested = || sim.untested(&summary).map(|text| Finding { service: None, text });
+        let untested = || sim.untested(&summary).map(Finding::new);
         let findings = match first.report.verdict {
             Verdict::Ok => Vec::from_iter(
                 self.crash_loop(&first)
                     .or_else(untested)
                     .or_else(|| self.difference(&first, &run(2))),
             ),
-            Verdict::Safety | Verdict::Liveness => self.violations(&first.report),
+            Verdict::Safety | Verdict::Liveness => violations(&first.report),
             Verdict::Crash | Verdict::Harness => {
                 let failure = first
                     .timeline
                     .events
                     .iter()
                     .find(|told| told.event.kind == world::Failure::NAME);
-                vec![Finding {
-                    service: failure.and_then(|told| self.service_of(told)),
-                    text: first.report.explanation.clone(),
-                }]
+                let mut finding = Finding::new(&first.report.explanation);
+                finding.machine = failure.and_then(|told| self.machine_of(told));
+                finding.exit_code = first.report.findings().first().and_then(|lead| lead.exit_code);
+                vec![finding]
             }
         };
         (findings, first)
     }
 
-    /// A finding for each paragraph of the explanation, but those of replicas that only wait.
-    fn violations(&self, report: &Report) -> Vec<Finding> {
-        let finding = |text: &str| {
-            let words: Vec<&str> = text.lines().next().unwrap_or_default().split(' ').collect();
-            let named = self.machines().find(|(_, name)| words.contains(&name.as_str()));
-            Finding {
-                service: named.map(|(at, _)| at),
-                text: text.trim_start_matches("[progress] node ").replace("after all faults, ", ""),
-            }
-        };
-        let (waiting, others): (Vec<_>, Vec<_>) = report
-            .explanation
-            .split("\n\n")
-            .partition(|text| text.contains("in time: it waits for "));
-        if others.is_empty() { waiting } else { others }.into_iter().map(finding).collect()
-    }
-
     /// A replica that ends again and again. `restart` hides that from the verdict.
     fn crash_loop(&self, story: &Story) -> Option<Finding> {
-        (1..).zip(self.machines()).find_map(|(machine, (at, name))| {
+        (1..).zip(self.machines()).find_map(|(machine, (_, name))| {
             let is_end = |told: &&Told| {
                 told.event.machine == machine && told.event.kind == world::ProcessExit::NAME
             };
@@ -278,13 +260,15 @@ impl Doctor<'_> {
                 "{name} ends {ends} times without any fault{}",
                 last_output(story, machine, &name)
             );
-            (ends >= 10).then_some(Finding { service: Some(at), text })
+            let mut finding = Finding::new(text);
+            finding.machine = Some(name);
+            (ends >= 10).then_some(finding)
         })
     }
 
     fn difference(&self, first: &Story, second: &Story) -> Option<Finding> {
         if second.report.digest.is_empty() {
-            return Some(Finding { service: None, text: second.report.explanation.clone() });
+            return Some(Finding::new(&second.report.explanation));
         }
         let pair = first
             .timeline
@@ -301,7 +285,9 @@ impl Doctor<'_> {
             "two runs of one seed differ, {place}\nSo a failure may not replay. The usual causes are \
              real files that change, and the instruction rdrand."
         );
-        Some(Finding { service: pair.and_then(|(one, _)| self.service_of(one)), text })
+        let mut finding = Finding::new(text);
+        finding.machine = pair.and_then(|(one, _)| self.machine_of(one));
+        Some(finding)
     }
 
     /// The place of each machine's service, and its own name.
@@ -312,8 +298,13 @@ impl Doctor<'_> {
         })
     }
 
-    fn service_of(&self, told: &Told) -> Option<usize> {
-        self.machines().nth((told.event.machine as usize).checked_sub(1)?).map(|(at, _)| at)
+    fn machine_of(&self, told: &Told) -> Option<String> {
+        self.machines().nth((told.event.machine as usize).checked_sub(1)?).map(|(_, name)| name)
+    }
+
+    /// The place of the service that is to blame, if one is.
+    fn service_of(&self, finding: &Finding) -> Option<usize> {
+        self.machines().find(|(_, name)| Some(name) == finding.machine.as_ref()).map(|(at, _)| at)
     }
 
     /// The last output of the first replica of each service.
@@ -322,24 +313,36 @@ impl Doctor<'_> {
         firsts.map(|(machine, (_, name))| last_output(story, machine, &name)).collect()
     }
 
-    fn missing(&self, problems: &[Problem]) -> Option<String> {
+    fn missing(&self, problems: &[Problem]) -> Option<Finding> {
         let lines: Vec<String> = problems.iter().map(|one| one.in_file(self.path)).collect();
-        (!lines.is_empty()).then(|| lines.join("\n"))
+        (!lines.is_empty()).then(|| Finding::new(lines.join("\n")))
     }
 
-    fn fail(&mut self, title: &str, text: &str) {
+    fn fail(&mut self, title: &str, finding: &Finding, has_image: bool) {
         self.failures += 1;
-        let has_image = self
-            .file
-            .services
-            .iter()
-            .any(|one| one.has_image && title.strip_prefix("service ") == Some(&one.name));
         output::line(&format!("FAILED     {title}"));
-        text.lines()
-            .chain(advice::cause(text, has_image).as_deref())
+        finding
+            .to_string()
+            .lines()
+            .chain(advice::cause(finding, has_image).as_deref())
             .filter(|line| !line.is_empty())
             .for_each(|line| output::line(&format!("  {line}")));
     }
+}
+
+/// The findings of a run without faults, but those of replicas that only wait.
+fn violations(report: &Report) -> Vec<Finding> {
+    let mut findings = report.findings().to_vec();
+    if findings.iter().any(|finding| !finding.is_waiting) {
+        findings.retain(|finding| !finding.is_waiting);
+    }
+    for finding in &mut findings {
+        finding.is_after_faults = false;
+        if finding.machine.is_some() && report.verdict == Verdict::Liveness {
+            finding.invariant = None;
+        }
+    }
+    findings
 }
 
 /// A paragraph that begins with a line break. Empty if the machine has printed nothing.

@@ -32,7 +32,9 @@ mod wire;
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use starling_guest::internal::Exit;
 use starling_harness::cli::Commands;
+use starling_harness::report::Finding;
 use starling_harness::subject::NoFlags;
 use starling_harness::{Fault, Faults, Sim};
 
@@ -94,7 +96,9 @@ fn faults(file: &File) -> Faults {
     })
 }
 
-/// `text`, and below it the paragraph with a program's last output, if there is one.
-fn with_output(text: &str, output: &str) -> String {
-    format!("{text}\n{output}").trim_end().to_owned()
+/// The finding that a program has ended as `text` says, with its `output`.
+fn ended(text: String, exit: &Exit, output: Vec<String>) -> Finding {
+    let mut finding = Finding::new(text).with_output(output);
+    finding.exit_code = exit.code;
+    finding
 }

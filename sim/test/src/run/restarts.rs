@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use super::with_output;
+use starling_harness::internal::Attempted;
+use starling_harness::report::Finding;
 
 /// A start after a failed one must last this long.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
@@ -26,7 +27,7 @@ pub(super) struct Restarts {
     has_succeeded: bool,
     failures_in_a_row: u32,
     /// How the last failed start ended, and its output.
-    last_failure: String,
+    pub(super) last_failure: Finding,
 }
 
 impl Restarts {
@@ -35,8 +36,9 @@ impl Restarts {
         self.running_since = Some(now);
     }
 
-    /// Notes that the program has ended by itself, as `words` say.
-    pub(super) fn end(&mut self, now: Duration, is_success: bool, words: &str, output: &str) {
+    /// Notes that the program has ended by itself, as `how` says.
+    pub(super) fn end(&mut self, now: Duration, how: Finding) {
+        let is_success = how.exit_code == Some(0);
         let (Some(first), Some(since)) = (self.first_start, self.running_since.take()) else {
             return;
         };
@@ -48,26 +50,27 @@ impl Restarts {
         }
         if !self.has_succeeded {
             self.failures_in_a_row += 1;
-            self.last_failure = with_output(&format!("{words}."), output);
+            self.last_failure = how;
         }
     }
 
     /// How the last start has ended, if it and the one before have both failed.
     pub(super) fn repeated_failure(&self) -> Option<String> {
-        (self.failures_in_a_row >= 2).then(|| self.last_failure.clone())
+        (self.failures_in_a_row >= 2).then(|| self.last_failure.to_string())
     }
 
     /// The error says why the replica does not count as up yet.
-    pub(super) fn check(&self, now: Duration) -> Result<(), String> {
+    pub(super) fn check(&self, now: Duration) -> Attempted {
         let uptime = self.running_since.map_or(Duration::ZERO, |since| now - since);
         match self.failures_in_a_row {
             0 if self.has_succeeded || uptime >= STARTED_AFTER => Ok(()),
-            0 => Err("it does not run".to_owned()),
+            0 => Err("it does not run".to_owned().into()),
             _ if uptime >= STABLE_AFTER => Ok(()),
-            count => Err(format!(
-                "{count} starts in a row have ended by themselves, the last with {}",
-                self.last_failure
-            )),
+            count => {
+                let words =
+                    format!("{count} starts in a row have ended by themselves, the last with ");
+                Err(self.last_failure.clone().after(&words).into())
+            }
         }
     }
 }
@@ -86,7 +89,9 @@ mod tests {
         for _ in 0..5 {
             restarts.start(now);
             now += Duration::from_millis(length_ms);
-            restarts.end(now, is_success, "exit code", "");
+            let mut how = Finding::new("exit code");
+            how.exit_code = Some(i32::from(!is_success));
+            restarts.end(now, how);
             now += Duration::from_secs(1);
         }
         restarts.start(now);

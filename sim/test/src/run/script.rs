@@ -2,13 +2,14 @@
 
 use starling_guest::Program;
 use starling_harness::Sim;
-use starling_harness::internal::{Demand, Job, Stated};
+use starling_harness::internal::{Attempted, Demand, Job, Stated};
+use starling_harness::report::Finding;
 use starling_world::net::TcpListener;
 use starling_world::net::divert::Mark;
 use starling_world::{event, time};
 
 use super::assertions::state_once;
-use super::{control, service, with_output};
+use super::{control, service};
 use crate::file::File;
 use crate::file::runner::Runner;
 use crate::file::script::{Script, When};
@@ -44,7 +45,7 @@ async fn attempt<T>(
     restores: bool,
     mark: Option<Mark>,
     ended: fn(Stated) -> T,
-) -> Result<T, String> {
+) -> Attempted<T> {
     let Some(program) = script.runner.program().filter(|_| !script.controls.is_empty()) else {
         return run(script, &script.runner, mark, ended).await;
     };
@@ -64,7 +65,7 @@ async fn operate<T>(
     program: &Program,
     mark: Option<Mark>,
     ended: fn(Stated) -> T,
-) -> Result<T, String> {
+) -> Attempted<T> {
     let no_port = |error| format!("gets no port for `starling-service`: {error}");
     let listener = TcpListener::bind("127.0.0.1:0").await.map_err(no_port)?;
     let port = listener.local_addr().map_err(no_port)?.port();
@@ -82,24 +83,25 @@ async fn run<T>(
     runner: &Runner,
     mark: Option<Mark>,
     ended: fn(Stated) -> T,
-) -> Result<T, String> {
-    let stated = |holds, details| Stated::new(&script.name, Demand::Always, holds, details);
-    state_once(stated(None, String::new()));
+) -> Attempted<T> {
+    let stated =
+        |holds, details: Finding| Stated::new(&script.name, Demand::Always, holds, details);
+    state_once(stated(None, Finding::default()));
     let deadline = time::now() + script.timeout;
     let start = service::start_marked(runner, None, mark);
     let Ok(Some(mut child)) = time::timeout_at(deadline, start).await else {
-        return Err("cannot start, since its service is down".to_owned());
+        return Err("cannot start, since its service is down".to_owned().into());
     };
     let Ok(exit) = time::timeout_at(deadline, child.wait()).await else {
         let text = format!("takes more than its `timeout` of {:?}", script.timeout);
-        return Err(with_output(&text, &child.last_output()));
+        return Err(Finding::new(text).with_output(child.last_output()).into());
     };
     if exit.is_cut_off {
-        return Err("has gone down with its service".to_owned());
+        return Err("has gone down with its service".to_owned().into());
     }
-    let end = with_output(&format!("ends with {}", exit.words), &child.last_output());
+    let end = super::ended(format!("ends with {}", exit.words), &exit, child.last_output());
     if script.inconclusive.iter().any(|code| exit.code == Some((*code).into())) {
-        return Err(format!("still {end}"));
+        return Err(end.after("still ").into());
     }
-    Ok(ended(stated(Some(exit.code == Some(0)), format!("the script {end}"))))
+    Ok(ended(stated(Some(exit.code == Some(0)), end.after("the script "))))
 }

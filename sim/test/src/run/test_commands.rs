@@ -16,12 +16,13 @@ use std::time::Duration;
 use rand::Rng as _;
 use starling_guest::internal::{Child, Exit};
 use starling_harness::Sim;
-use starling_harness::internal::{Demand, Job, Stated, is_disturbed};
+use starling_harness::internal::{Attempted, Demand, Job, Stated, is_disturbed};
+use starling_harness::report::Finding;
 use starling_world::{rng, time};
 
 use super::assertions::state_once;
 use super::service::{self, POLL};
-use super::{setup, with_output};
+use super::{ended, setup};
 use crate::file::File;
 use crate::file::runner::{Caller, Runner};
 use crate::file::test_commands::{Command, Kind, Template};
@@ -146,11 +147,7 @@ fn drivers(choice: Choice) -> Drivers {
     drivers
 }
 
-async fn set_up(
-    file: &'static File,
-    templates: &'static [Template],
-    choice: Choice,
-) -> Result<(), String> {
+async fn set_up(file: &'static File, templates: &'static [Template], choice: Choice) -> Attempted {
     setup::wait(file.ready_timeout).await?;
     let template = match choice {
         Choice::Drawn => choice.pick(&Vec::from_iter(templates)),
@@ -166,7 +163,7 @@ async fn set_up(
 }
 
 /// Notes the commands that have ended, and perhaps starts a driver and an `anytime` command.
-async fn tick() -> Result<(), String> {
+async fn tick() -> Attempted {
     collect();
     let Drivers { commands: all, start_percent } = drivers(Choice::Drawn);
     let is_due = || rng::fork("test commands").random_ratio(start_percent, 100);
@@ -194,7 +191,7 @@ async fn tick() -> Result<(), String> {
 }
 
 /// Runs the drivers and then the `anytime` commands in turn, unless that was done before.
-async fn each_once(choice: Choice) -> Result<(), String> {
+async fn each_once(choice: Choice) -> Attempted {
     if STATE.with_borrow(|state| state.drivers.is_none()) {
         for command in drivers(choice).commands.into_iter().chain(commands(&[Kind::Anytime])) {
             start(command).await;
@@ -203,7 +200,7 @@ async fn each_once(choice: Choice) -> Result<(), String> {
                 && let Err(why) = await_end(command).await
                 && !is_disturbed()
             {
-                state(command, false, why);
+                state(command, false, *why);
             }
             kill_all();
         }
@@ -212,7 +209,7 @@ async fn each_once(choice: Choice) -> Result<(), String> {
 }
 
 /// Ends the drivers and runs one last command, which may destroy data. It does so only once.
-async fn finish(choice: Choice) -> Result<(), String> {
+async fn finish(choice: Choice) -> Attempted {
     if STATE.with_borrow_mut(|state| std::mem::replace(&mut state.has_finished, true)) {
         return Ok(());
     }
@@ -234,27 +231,29 @@ async fn finish(choice: Choice) -> Result<(), String> {
     if !has_driven && !commands(&Kind::DRIVERS).is_empty() {
         exempt(command, "no-driver");
     } else if let Err(why) = run_alone(command).await {
-        state(command, false, why);
+        state(command, false, *why);
     }
     Ok(())
 }
 
 /// Runs a command without faults. The error says that it has not come to an end.
-async fn run_alone(command: &'static Command) -> Result<(), String> {
+async fn run_alone(command: &'static Command) -> Attempted {
     if !start(command).await {
-        return Err(format!("the test command {} cannot start: its service is down", command.name));
+        return Err(
+            format!("the test command {} cannot start: its service is down", command.name).into()
+        );
     }
     await_end(command).await
 }
 
 /// Waits for the only command that runs. The error says that it has not come to an end.
-async fn await_end(command: &Command) -> Result<(), String> {
+async fn await_end(command: &Command) -> Attempted {
     wait_for_all(ALONE_WITHIN).await;
     let output =
         STATE.with_borrow(|state| state.running.last().map(|(_, late)| late.last_output()));
     let Some(output) = output else { return Ok(()) };
     let text = format!("the test command {} takes more than {ALONE_WITHIN:?}", command.name);
-    Err(with_output(&text, &output))
+    Err(Finding::new(text).with_output(output).into())
 }
 
 /// False: its replica is down or paused.
@@ -294,12 +293,9 @@ fn collect() {
         match child.try_wait() {
             None => STATE.with_borrow_mut(|state| state.running.push((command, child))),
             Some(Exit { is_cut_off: true, .. }) => cut_short(command, "killed"),
-            Some(Exit { code, words, .. }) => {
-                let details = with_output(
-                    &format!("the test command ends with {words}"),
-                    &child.last_output(),
-                );
-                state(command, code == Some(0), details);
+            Some(exit) => {
+                let text = format!("the test command ends with {}", exit.words);
+                state(command, exit.code == Some(0), ended(text, &exit, child.last_output()));
             }
         }
     }
@@ -328,7 +324,7 @@ fn cut_short(command: &Command, reason: &str) {
     exempt(command, reason);
 }
 
-fn state(command: &Command, holds: bool, details: String) {
+fn state(command: &Command, holds: bool, details: Finding) {
     let demand = if holds { Demand::Always } else { Demand::NeverFalse };
     state_once(Stated::new(&command.name, demand, Some(holds), details));
 }

@@ -112,5 +112,10 @@ pub fn count(kind: &'static str) {
 
 /// Ends the run with the verdict `crash`. The first sentence of `explanation` says why.
 pub fn fail(explanation: String) -> ! {
-    std::panic::panic_any(Failure(explanation))
+    fail_with(explanation)
+}
+
+/// The same with a typed reason, which [`failure_as`](crate::failure_as) gives back.
+pub fn fail_with(reason: impl std::fmt::Display + Send + 'static) -> ! {
+    std::panic::panic_any(Failure { words: reason.to_string(), reason: Box::new(reason) })
 }

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use starling_harness::internal::{is_stack_frame, plain};
+use starling_harness::report::{Finding, Location};
 use starling_world::system;
 
 use super::machine::Machine;
@@ -70,16 +71,8 @@ impl LastLines {
         }
     }
 
-    /// Empty if there are no lines.
-    pub(crate) fn paragraph(&self) -> String {
-        self.paragraph_of("its")
-    }
-
-    /// The same, with a title that begins with `whose`.
-    pub(crate) fn paragraph_of(&self, whose: &str) -> String {
-        let last = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
-        let lines: String = last.iter().map(|line| format!("\n    {line}")).collect();
-        if lines.is_empty() { lines } else { format!("{whose} last output:{lines}") }
+    pub(crate) fn lines(&self) -> Vec<String> {
+        self.lines.lock().unwrap_or_else(PoisonError::into_inner).clone().into()
     }
 }
 
@@ -96,7 +89,7 @@ pub(crate) struct State {
     /// The unfinished line of stdout and of stderr.
     partial: [RefCell<Vec<u8>>; 2],
     /// The place and the message of a panic that is being printed.
-    panic: RefCell<Option<String>>,
+    panic: RefCell<Option<(Option<Location>, String)>>,
     /// The backtrace of that panic.
     place: RefCell<String>,
 }
@@ -152,9 +145,14 @@ fn line(process: &Process, kind: &'static str, bytes: &[u8]) {
     let place = line.strip_prefix("thread '").and_then(|rest| rest.split_once(" panicked at "));
     // A job may catch panics, as a test runner does. Its exit code tells.
     match (&mut *panic, place.filter(|_| process.entry.job.is_none())) {
-        (None, Some((_, place))) if kind == "stderr" => *panic = Some(format!("panic at {place}")),
+        (None, Some((_, place))) if kind == "stderr" => {
+            // Before Rust 1.73, the message stands in this line too.
+            let location = place.trim_end_matches(':').parse().ok();
+            let message = if location.is_some() { "" } else { place };
+            *panic = Some((location, message.to_owned()));
+        }
         (Some(_), _) if line.starts_with("note: run with") => {}
-        (Some(text), _) if text.len() < LINE_BYTES_MAX => *text += &format!(" {line}"),
+        (Some((_, text)), _) if text.len() < LINE_BYTES_MAX => *text += &format!(" {line}"),
         _ => of_process(process).add(line),
     }
 }
@@ -169,9 +167,8 @@ pub(super) fn flush(process: &Process) {
     }
 }
 
-/// A paragraph with the last lines. Empty if there are none.
-pub(super) fn last_lines(process: &Process) -> String {
-    of_process(process).paragraph()
+pub(super) fn last_lines(process: &Process) -> Vec<String> {
+    of_process(process).lines()
 }
 
 /// True while a panic is being printed. The call of another thread would cut it short.
@@ -184,7 +181,7 @@ pub(crate) fn end_panic(t: &Thread, number: u64) {
     if number as i64 == libc::SYS_write || schedule::maps_memory(number) {
         return;
     }
-    let Some(panic) = t.process.state.output.panic.take() else { return };
+    let Some((location, message)) = t.process.state.output.panic.take() else { return };
     if t.process.program.may_exit {
         refusals::after_end(&t.process, End::Panic);
         return t.process.set_end(End::Panic);
@@ -192,7 +189,11 @@ pub(crate) fn end_panic(t: &Thread, number: u64) {
     let place = without_panic_frames(&t.process.state.output.place.take());
     let exemption =
         refusals::exemption(&t.process).map(|why| format!("\n{why}")).unwrap_or_default();
-    system::fail(format!("{panic}{exemption}\n\non {}, {place}", t.process.title()));
+    let mut finding = Finding::panic(location, message.trim_start());
+    finding.text += &exemption;
+    finding.machine = Some(t.process.name.clone());
+    finding.backtrace = format!("on {}, {place}", t.process.title());
+    finding.fail()
 }
 
 /// A backtrace without the frames that print its panic.

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 
 use libc::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP};
+use starling_harness::report::Finding;
 use starling_world::{machine, rng, system};
 
 use super::credentials::Credentials;
@@ -289,10 +290,14 @@ impl Process {
             end == End::Exit(0) && starling_world::now() < machine.may_succeed_until_ns.get();
         if machine.is_set_up && self.is_main() {
             if end != End::Exit(0) {
-                self.die(&format!("cannot be set up: the command ends with {end:?}."), &place());
+                self.die(
+                    end,
+                    &format!("cannot be set up: the command ends with {end:?}."),
+                    &place(),
+                );
             }
         } else if (is_crash || !is_expected) && !self.program.may_exit {
-            self.die(&format!("ends with {end:?}."), &place());
+            self.die(end, &format!("ends with {end:?}."), &place());
         }
         refusals::after_end(self, end);
         self.set_end(end);
@@ -346,21 +351,27 @@ impl Process {
         format!("process {} ({}) of {}", self.id, file.escape_debug(), self.name)
     }
 
-    /// Like [`fail`](Self::fail), for a death that a refusal may explain.
-    pub(super) fn die(&self, what: &str, place: &str) -> ! {
-        self.fail(
-            format!("{what} {}", refusals::exemption(self).unwrap_or_default()).trim_end(),
-            place,
-        )
+    /// Like [`fail`](Self::fail), for an `end` that a refusal may explain.
+    pub(super) fn die(&self, end: End, what: &str, place: &str) -> ! {
+        let what = format!("{what} {}", refusals::exemption(self).unwrap_or_default());
+        let mut finding = self.finding(what.trim_end(), place);
+        finding.variant = Some(format!("{end:?}"));
+        if let End::Exit(code) = end {
+            finding.exit_code = Some(code);
+        }
+        finding.fail()
     }
 
     /// Ends the run. `what` goes on after the title.
     pub(crate) fn fail(&self, what: &str, place: &str) -> ! {
+        self.finding(what, place).fail()
+    }
+
+    fn finding(&self, what: &str, place: &str) -> Finding {
         output::flush(self);
-        let paragraphs =
-            [format!("{} {what}", self.title()), output::last_lines(self), place.to_owned()];
-        let paragraphs: Vec<String> =
-            paragraphs.into_iter().filter(|text| !text.is_empty()).collect();
-        system::fail(paragraphs.join("\n\n"))
+        let text = format!("{} {what}", self.title());
+        let mut finding = Finding::new(text).with_output(output::last_lines(self));
+        (finding.machine, finding.backtrace) = (Some(self.name.clone()), place.to_owned());
+        finding
     }
 }

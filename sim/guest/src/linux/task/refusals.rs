@@ -121,7 +121,7 @@ fn suspects(process: &Process) -> BTreeSet<&'static str> {
 /// The files of the kernel that the last output names, and that only the real machine has. Runtimes
 /// try so many that a failed `open` alone says nothing.
 fn missed_files(process: &Process) -> BTreeSet<&'static str> {
-    let output = output::last_lines(process);
+    let output = output::last_lines(process).join("\n");
     let is_recent =
         of(process).missed_at_ns.get().is_some_and(|at| starling_world::now() <= at + OPEN_NS);
     let words = output.split(|c: char| !c.is_alphanumeric() && !"/_-.".contains(c));

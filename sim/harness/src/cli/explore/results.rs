@@ -13,21 +13,22 @@ use crate::cli::{Cli, CommandError, screen};
 use crate::explore::coverage::{Coverage, counted};
 use crate::explore::gaps::Gap;
 use crate::explore::search::{self, Results as _};
+use crate::output;
 use crate::page::sequence::Outcome;
 use crate::page::{Page, Story};
 use crate::plan::step::Class;
 use crate::plan::{Cause, Plan as _};
+use crate::program_output::pattern;
 use crate::report::recording::recorded;
 use crate::report::steps::Doubt;
+use crate::report::symptom::Symptom;
 use crate::report::{NOT_INJECTED, Report, Verdict};
 use crate::runner::{SearchError, save, save_failure};
 use crate::subject::Subject;
 use crate::summary::Summary;
-use crate::summary::findings::{Finding, Findings, block};
+use crate::summary::findings::{FailedRun, Findings, block};
 use crate::summary::tolerated::Tolerated;
 use crate::sweep::{Options, interrupt};
-use crate::text::shorten;
-use crate::{output, symptom};
 
 /// The most sentences of a group that are printed without `--verbose`.
 const SENTENCES_MAX: usize = 5;
@@ -65,7 +66,7 @@ pub(super) struct Results<'a, S> {
 
 /// Failures with one symptom.
 struct Group {
-    symptom: String,
+    symptom: (Verdict, Option<Symptom>),
     title: String,
     /// Their places among the findings.
     places: Vec<usize>,
@@ -203,7 +204,7 @@ impl<'a, S: Subject> Results<'a, S> {
     }
 
     /// Writes the plan of a failure. The finding keeps little of the report: there may be many.
-    fn save(&self, name: &str, plan: S::Plan, report: &Report) -> Result<Finding, SearchError> {
+    fn save(&self, name: &str, plan: S::Plan, report: &Report) -> Result<FailedRun, SearchError> {
         let run = format!("{name}: {}", plan.header().about);
         let file = self.folder.join(format!("explore-{name}.json"));
         save_failure(&file, &recorded(plan, report))?;
@@ -212,31 +213,22 @@ impl<'a, S: Subject> Results<'a, S> {
             digest: report.digest.clone(),
             real_ms: report.cpu_ms,
             damage: report.damage.clone(),
-            ..Report::broken(report.verdict, report.explanation.clone())
+            findings: report.findings.clone(),
+            explanation: report.explanation.clone(),
+            ..Report::broken(report.verdict, String::new())
         };
-        Ok(Finding { run, again: self.cli.replay_line(&file), plan: file, report, needs: None })
+        Ok(FailedRun { run, again: self.cli.replay_line(&file), plan: file, report, needs: None })
     }
 
     /// The first one of a group is printed at once.
-    fn add_failure(&mut self, mut finding: Finding, report: &Report, class: Option<Class>) {
-        let first = report.explanation.split("\n\n[").next().unwrap_or_default();
-        // One script may check many things, and only its output tells them apart.
-        let error = match &report.damage {
-            Some(damage) => &damage.error,
-            None => symptom::last_error(first).unwrap_or_default().trim(),
-        };
-        // A command may do the same damage to many files.
-        let detail = report.damage.is_none().then(|| symptom::detail(first));
-        let symptom = (report.symptom(), detail, symptom::pattern(error), class);
-        let (symptom, place) = (format!("{symptom:?}"), self.failures());
-        if let Some(group) = self.groups.iter_mut().find(|group| group.symptom == symptom) {
+    fn add_failure(&mut self, mut finding: FailedRun, report: &Report, class: Option<Class>) {
+        let (symptom, place) = (report.symptom(), self.failures());
+        let is_alike = |group: &&mut Group| group.symptom == symptom && group.class == class;
+        if let Some(group) = self.groups.iter_mut().find(is_alike) {
             group.places.push(place);
         } else {
             print_failure(&finding, report);
-            let mut title = finding.title();
-            if !error.is_empty() && !report.violated.is_empty() {
-                title += &format!(": {}", shorten(error, 120));
-            }
+            let title = finding.title();
             finding.report.evidence.clone_from(&report.evidence);
             self.groups.push(Group { symptom, title, places: vec![place], class });
         }
@@ -282,7 +274,7 @@ impl<'a, S: Subject> Results<'a, S> {
             // Else the file for CI would show a green search.
             let report = Report::broken(Verdict::Harness, why.to_owned());
             let (run, again) = ("explore".to_owned(), self.cli.program.line(&["explore"]));
-            self.findings.failed.push(Finding {
+            self.findings.failed.push(FailedRun {
                 run,
                 plan: PathBuf::new(),
                 again,
@@ -345,9 +337,9 @@ impl<'a, S: Subject> Results<'a, S> {
         }
         let mut others = BTreeMap::new();
         for sentence in all.map(|(_, other)| &other.sentence) {
-            others.entry(symptom::pattern(sentence)).or_insert(sentence);
+            others.entry(pattern(sentence)).or_insert(sentence);
         }
-        others.remove(&symptom::pattern(&damage.sentence));
+        others.remove(&pattern(&damage.sentence));
         lines.extend(others.values().take(OTHERS_MAX).map(|other| format!("also:  {other}")));
         lines.extend(damage.real_lines());
         if damage.real.is_none() {
@@ -458,7 +450,7 @@ impl<'a, S: Subject> Results<'a, S> {
 }
 
 /// The way to repeat a damage follows when the search ends, and its best example is known.
-fn print_failure(finding: &Finding, report: &Report) {
+fn print_failure(finding: &FailedRun, report: &Report) {
     if let Some(damage) = &report.damage {
         return output::line(&format!("FAILED  {}", damage.after(&finding.run)));
     }

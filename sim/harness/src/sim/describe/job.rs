@@ -10,12 +10,13 @@ use std::time::Duration;
 use starling_world::net::divert::Mark;
 
 use super::stated::Stated;
+use crate::report::finding::{Attempted, Finding};
 
 /// An attempt under way. The error says why it came to no result.
-pub(crate) type Attempt = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
+pub(crate) type Attempt = Pin<Box<dyn Future<Output = Attempted> + Send>>;
 
 /// An attempt that returns its result, and does not state it.
-type Unstated = Pin<Box<dyn Future<Output = Result<Stated, String>> + Send>>;
+type Unstated = Pin<Box<dyn Future<Output = Attempted<Stated>> + Send>>;
 
 /// Work that runs at drawn times, or once after the faults.
 #[derive(Clone)]
@@ -48,7 +49,7 @@ pub struct Job {
 impl Job {
     /// A job with 1 to `runs` runs at drawn times, or with `None` one after the last operations.
     /// `run` must end within `limit`. It reports a failure as a [`Stated`].
-    pub fn new<F: Future<Output = Result<(), String>> + Send + 'static>(
+    pub fn new<F: Future<Output = Attempted> + Send + 'static>(
         name: &str,
         runs: Option<u32>,
         limit: Duration,
@@ -75,7 +76,7 @@ impl Job {
 
     /// Makes it a test or an audit of trials. Those call `run`, and decide if its result counts.
     #[must_use]
-    pub fn in_trials<F: Future<Output = Result<Stated, String>> + Send + 'static>(
+    pub fn in_trials<F: Future<Output = Attempted<Stated>> + Send + 'static>(
         self,
         is_test: bool,
         run: impl Fn() -> F + Send + Sync + 'static,
@@ -86,7 +87,7 @@ impl Job {
     /// Lets trials follow the requests of this test. `run` must give its connections the mark.
     #[cfg(madsim)]
     #[must_use]
-    pub fn relayed<F: Future<Output = Result<Stated, String>> + Send + 'static>(
+    pub fn relayed<F: Future<Output = Attempted<Stated>> + Send + 'static>(
         self,
         is_carried: bool,
         run: impl Fn(Mark) -> F + Send + Sync + 'static,
@@ -110,7 +111,7 @@ impl Job {
     /// Adds a step before the first fault, which runs on the observer's machine. It must end by
     /// itself. Its error fails `progress`.
     #[must_use]
-    pub fn after<F: Future<Output = Result<(), String>> + Send + 'static>(
+    pub fn after<F: Future<Output = Attempted> + Send + 'static>(
         self,
         set_up: impl Fn() -> F + Send + Sync + 'static,
     ) -> Self {
@@ -121,6 +122,14 @@ impl Job {
     #[must_use]
     pub fn task(self) -> Self {
         Self { is_task: true, ..self }
+    }
+
+    /// The finding that it has come to no result after the faults, for this reason.
+    pub(crate) fn stuck(&self, why: Finding) -> Box<Finding> {
+        Box::new(Finding {
+            is_after_faults: true,
+            ..why.after(&format!("the script {} ", self.name))
+        })
     }
 
     /// Lets it run again and again, as long as faults go on.

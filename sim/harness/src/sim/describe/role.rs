@@ -12,8 +12,8 @@ use std::time::Duration;
 #[cfg(madsim)]
 use starling_world::net::divert::Diverted;
 
-use super::job::Attempt;
 use crate::dice::Die;
+use crate::report::finding::{Attempted, Finding};
 #[cfg(madsim)]
 use crate::run::BoxFuture;
 
@@ -97,7 +97,13 @@ type Preparation =
     Arc<dyn Fn(Server) -> Pin<Box<dyn Future<Output = Option<Prepared>> + Send>> + Send + Sync>;
 
 /// Gets the index of a machine. The error says why it does not count as up.
-type Uptime = Arc<dyn Fn(usize) -> Result<(), String> + Send + Sync>;
+type Uptime = Arc<dyn Fn(usize) -> Attempted + Send + Sync>;
+
+/// A probe or a migration under way. The error says why it has failed.
+pub(crate) type Asking = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
+
+/// Adds what is known of the machine with this index to the finding that it is not ready.
+type Diagnosis = Arc<dyn Fn(usize, &mut Finding) + Send + Sync>;
 
 /// A port of a role whose connections the harness serves, and what serves each.
 #[cfg(madsim)]
@@ -115,12 +121,13 @@ pub struct Role {
     pub(crate) main: Main,
     pub(crate) preparation: Option<Preparation>,
     pub(crate) port: Option<u16>,
-    pub(crate) probe: Option<Arc<dyn Fn(usize) -> Attempt + Send + Sync>>,
+    pub(crate) probe: Option<Arc<dyn Fn(usize) -> Asking + Send + Sync>>,
     pub(crate) uptime: Option<Uptime>,
     pub(crate) stops_itself: bool,
     pub(crate) spares_first_start: bool,
     pub(crate) disk: Option<FileSystem>,
     pub(crate) aliases: Vec<String>,
+    pub(crate) diagnosis: Option<Diagnosis>,
     /// Ports of the clients' `localhost`, each with the port of its first machine.
     pub(crate) published: Vec<(u16, u16)>,
     #[cfg(madsim)]
@@ -132,7 +139,7 @@ pub struct Role {
     pub(crate) is_dependency: bool,
     pub(crate) host: Option<usize>,
     pub(crate) repeatable: Vec<String>,
-    pub(crate) migration: Vec<Arc<dyn Fn() -> Attempt + Send + Sync>>,
+    pub(crate) migration: Vec<Arc<dyn Fn() -> Asking + Send + Sync>>,
 }
 
 impl Role {
@@ -156,6 +163,7 @@ impl Role {
             port: None,
             probe: None,
             uptime: None,
+            diagnosis: None,
             stops_itself: false,
             spares_first_start: false,
             disk: None,
@@ -197,9 +205,19 @@ impl Role {
     #[doc(hidden)]
     pub fn stays_up(
         &mut self,
-        check: impl Fn(usize) -> Result<(), String> + Send + Sync + 'static,
+        check: impl Fn(usize) -> Attempted + Send + Sync + 'static,
     ) -> &mut Self {
         self.uptime = Some(Arc::new(check));
+        self
+    }
+
+    /// If a machine is not ready in time, `add` gets its [index](Server::index), and completes the
+    /// finding: with the error of its program, for example.
+    pub fn diagnose(
+        &mut self,
+        add: impl Fn(usize, &mut Finding) + Send + Sync + 'static,
+    ) -> &mut Self {
+        self.diagnosis = Some(Arc::new(add));
         self
     }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::report::damage::Damage;
-use crate::report::{INVARIANT, REQUIRED, Report};
+use crate::report::{Finding, INVARIANT, REQUIRED, Report};
 
 /// One evaluation of an assertion. A run gets it as an observation.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -15,8 +15,8 @@ pub struct Stated {
     pub demand: Demand,
     /// Its value. `None`: it is only declared.
     pub holds: Option<bool>,
-    /// Lines that help to understand a violation.
-    pub details: String,
+    /// What helps to understand a violation.
+    pub details: Box<Finding>,
     /// The cases that it stands for: those checked, and those exempt for a reason. Empty: one case.
     pub cases: Vec<(Option<String>, u32)>,
     /// Of a violation by the files of a command.
@@ -37,7 +37,13 @@ pub enum Demand {
 
 impl Stated {
     /// An evaluation, or with `None` a declaration.
-    pub fn new(name: &str, demand: Demand, holds: Option<bool>, details: String) -> Self {
+    pub fn new(
+        name: &str,
+        demand: Demand,
+        holds: Option<bool>,
+        details: impl Into<Box<Finding>>,
+    ) -> Self {
+        let details = details.into();
         Self { name: name.to_owned(), demand, holds, details, cases: Vec::new(), damage: None }
     }
 

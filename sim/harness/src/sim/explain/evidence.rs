@@ -9,11 +9,11 @@ use starling_world::post_mortem::Remains;
 
 use crate::output::plain;
 use crate::page::seconds;
-use crate::report::{Excerpt, LAST_LINES, THREADS, Verdict};
+use crate::program_output::is_stack_frame;
+use crate::report::{Excerpt, ExcerptKind, Verdict};
 use crate::run::decode::Detector;
 use crate::sim::describe::check::Call;
-use crate::sim::run::verdict::Checked;
-use crate::symptom::is_stack_frame;
+use crate::sim::run::verdict::{Checked, Found};
 use crate::text::shorten;
 
 /// The most that is shown: machines, lines of each, and threads that wait on dead connections.
@@ -34,8 +34,9 @@ impl Checked {
         let mut machines: Vec<(String, &Remains)> =
             machines.map(|(number, remains)| (self.run.machine_name(number), remains)).collect();
         let is_to_blame = |(name, remains): &(String, &Remains)| {
-            let is_late = |text: &String| text.starts_with(&format!("node {name} "));
-            remains.has_crashed || self.run.stuck.iter().any(is_late)
+            let is_late = |found: &Found| found.finding.machine.as_ref() == Some(name);
+            remains.has_crashed
+                || self.found.iter().filter(|one| one.observation.is_none()).any(is_late)
         };
         let is_safety = self.run.report.verdict == Verdict::Safety;
         if !is_safety && machines.iter().any(is_to_blame) {
@@ -46,18 +47,17 @@ impl Checked {
         let stuck =
             machines.iter().filter(|(_, remains)| !is_safety && !remains.threads.is_empty());
         let threads = Vec::from_iter(stuck.take(2 * MACHINES_MAX).map(|(name, remains)| Excerpt {
-            title: format!("{THREADS} {name}"),
+            title: format!("the threads of {name}"),
             lines: remains.threads.iter().map(|line| clean(line)).collect(),
-            is_proof: false,
+            kind: ExcerptKind::Threads,
         }));
         machines.retain(|(_, remains)| !remains.output.is_empty() || !remains.logs.is_empty());
         let needs_output = !is_safety || !self.run.stuck.is_empty();
-        let [last_output, end_of] = LAST_LINES;
         for (name, remains) in machines.iter().take(MACHINES_MAX).filter(|_| needs_output) {
             let output = remains.output.iter().map(String::as_str);
-            all.extend(tail(&format!("{last_output} {name}"), output));
+            all.extend(tail(&format!("the last output of {name}"), output));
             for (path, text) in &remains.logs {
-                all.extend(tail(&format!("{end_of} {path} on {name}"), text.lines()));
+                all.extend(tail(&format!("the end of {path} on {name}"), text.lines()));
             }
         }
         all.extend(threads);
@@ -103,7 +103,7 @@ impl Checked {
         let others = waits.len().saturating_sub(WAITERS_MAX);
         lines.extend((others > 0).then(|| format!("other threads: {others}")));
         let title = "threads that wait on a dead connection".to_owned();
-        (!lines.is_empty()).then_some(Excerpt { title, lines, is_proof: false })
+        (!lines.is_empty()).then_some(Excerpt { title, lines, kind: ExcerptKind::History })
     }
 
     /// What has become of the value that a violation is about, and what the disks have lost.
@@ -157,7 +157,7 @@ fn tail<'a>(title: &str, lines: impl Iterator<Item = &'a str>) -> Option<Excerpt
     (!lines.is_empty()).then(|| Excerpt {
         title: clean(title),
         lines: last.collect(),
-        is_proof: false,
+        kind: ExcerptKind::Tail,
     })
 }
 

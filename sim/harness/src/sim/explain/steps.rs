@@ -8,9 +8,9 @@ use starling_world::trace::Event;
 use super::story::{STEPS, is_node, words};
 use crate::page::{Step, Tone, step};
 use crate::plan::Plan as _;
+use crate::program_output::{pattern, severity};
 use crate::sim::draw::script::Script;
 use crate::sim::run::verdict::{Checked, outcome};
-use crate::symptom::{pattern, severity};
 use crate::text::{list, shorten};
 
 /// Up to so many calls, and lines of output, all are told.

@@ -5,12 +5,13 @@ use starling_world::{capture, trace};
 
 use super::steps::steps;
 use crate::page::{Request, Story, Told, split};
-use crate::report::Verdict;
+use crate::report::{Finding, Location, Verdict};
 use crate::sim::describe::Sim;
 use crate::sim::draw::script::Script;
-use crate::sim::run::verdict::{Checked, outcome};
+use crate::sim::run::verdict::{Checked, Found, outcome};
 use crate::subject::Keeping;
 use crate::sweep::guarded_with;
+use crate::text::shorten;
 
 /// The groups of events that a reader can hide.
 const GROUPS: [&str; 5] = ["notes", "processes", "disk calls", "connections", "output"];
@@ -55,6 +56,8 @@ pub(super) const STEPS: [(&str, &str); 10] = [
 /// The most operations of a plan that are listed one by one.
 const OPERATIONS_MAX: usize = 12;
 
+const TITLE_ERROR_CHARS_MAX: usize = 200;
+
 /// Runs `plan`, and tells the run.
 pub(crate) fn story(sim: &Sim, plan: &Script) -> Story {
     let ((report, checked), capture) = capture::during(|| {
@@ -97,24 +100,24 @@ pub(crate) fn story(sim: &Sim, plan: &Script) -> Story {
         begins.extend(checked.run.hits.get(&fault.id).map(|hit| format!(", {hit}")));
     }
     // The crate and its version say enough of a dependency's path.
-    let in_registry =
-        story.sentence.strip_prefix("Panic at ").and_then(|at| at.split_once("/registry/src/"));
-    if let Some((_, rest)) = in_registry.and_then(|(_, rest)| rest.split_once('/')) {
-        story.sentence = format!("Panic at {rest}");
+    let location = story.report.findings().first().and_then(|lead| lead.location.as_ref());
+    if let Some(Location { file, .. }) = location
+        && let Some((_, in_registry)) = file.split_once("/registry/src/")
+        && let Some((_, short)) = in_registry.split_once('/')
+    {
+        story.sentence = story.sentence.replace(file, short);
     }
     let mut found = checked.found.iter();
     let lead = if has_panicked { None } else { found.next() };
-    story.findings =
-        found.map(|one| format!("[{}] {}", one.invariant.1, one.violation.text)).collect();
+    let without_proof = |one: &Found| Finding { proof: Vec::new(), ..one.finding.clone() };
+    story.findings = found.map(|one| without_proof(one).to_string()).collect();
     if let Some(lead) = lead {
-        let (text, name) = (&lead.violation.text, &lead.invariant.1);
-        (story.sentence, story.details) = match (&story.report.damage, lead.observation) {
-            (Some(damage), _) => (damage.after(&plan.about), Vec::new()),
-            (None, Some(_)) => (format!("\"{name}\" is violated."), vec![split(text).0]),
-            (None, None) => split(text),
+        (story.sentence, story.details) = match &story.report.damage {
+            Some(damage) => (damage.after(&plan.about), Vec::new()),
+            None => headline(lead),
         };
         story.invariant = Some(lead.invariant.clone());
-        story.proof.clone_from(&lead.proof);
+        story.proof.clone_from(&lead.finding.proof);
         story.counterexample.clone_from(&lead.violation.counterexample);
     }
     let proofs = lead.map_or(&[][..], |lead| &lead.violation.calls);
@@ -146,6 +149,19 @@ pub(crate) fn story(sim: &Sim, plan: &Script) -> Story {
     }));
     story.timeline.disturbances = checked.run.disturbances;
     story
+}
+
+/// The title of a page about `lead`, and the rest of its words. A program's own error says most.
+fn headline(lead: &Found) -> (String, Vec<String>) {
+    let (finding, name) = (&lead.finding, &lead.invariant.1);
+    let words = Finding { invariant: None, proof: Vec::new(), ..finding.clone() }.to_string();
+    let (sentence, details) = split(&words);
+    let error = finding.error.as_ref().map(|error| shorten(error, TITLE_ERROR_CHARS_MAX));
+    match (lead.observation, error) {
+        (Some(_), Some(error)) => (format!("\"{name}\" fails: {error}"), vec![sentence]),
+        (Some(_), None) => (format!("\"{name}\" is violated."), vec![sentence]),
+        (None, _) => (sentence, details),
+    }
 }
 
 pub(super) fn is_node(plan: &Script, machine: u32) -> bool {

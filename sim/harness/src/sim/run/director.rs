@@ -13,6 +13,7 @@ use super::orchestrator::Orchestrator;
 use super::script_runs::Staged;
 use crate::machine::{Machine, NodeNo};
 use crate::output::plain;
+use crate::report::Finding;
 use crate::run::{Cluster, Death, Faults, LinkFault, lock};
 use crate::sim::describe::control::{Action, Change, Command, Control, with_causes};
 
@@ -38,9 +39,9 @@ pub(super) enum End {
     Passed,
     /// The harness has ended it.
     Stopped,
-    Error(String),
+    Error(Finding),
     /// This has not happened in time.
-    Late(String),
+    Late(Finding),
 }
 
 struct Director {
@@ -96,7 +97,8 @@ pub(super) async fn play<T>(
             Ok(()) => End::Passed,
             Err(error) => {
                 let error = plain(with_causes(&*error).as_bytes());
-                End::Error(format!("it returns an error{}: {error}", inside.position()))
+                let text = format!("it returns an error{}: {error}", inside.position());
+                End::Error(Finding { error: Some(error), ..Finding::new(text) })
             }
         };
         inside.end.send(end).ok();
@@ -108,10 +110,13 @@ pub(super) async fn play<T>(
         end = time::timeout(limit, ended.recv()) => end.ok().flatten(),
     };
     let result = check(end.unwrap_or_else(|| {
-        End::Late(format!(
-            "the script does not end within {limit:?}{}. Does each request have a timeout?",
-            director.position()
-        ))
+        End::Late(
+            format!(
+                "the script does not end within {limit:?}{}. Does each request have a timeout?",
+                director.position()
+            )
+            .into(),
+        )
     }));
     director.faults.end_scripted();
     result
@@ -133,7 +138,7 @@ impl Director {
             }
             Command::Nodes(action, name) => self.act(action, &name),
             Command::Note(text) => text.lines().for_each(|line| self.note(line)),
-            Command::GiveUp(what) => drop(self.end.send(End::Late(what))),
+            Command::GiveUp(what) => drop(self.end.send(End::Late(plain(what.as_bytes()).into()))),
             Command::AreMachines(name) => return !self.machines(&name).is_empty(),
             Command::AreNodes(name) => return !self.nodes(&name).is_empty(),
             Command::AreReady(name) => return lock(&self.starting).is_disjoint(&self.nodes(&name)),

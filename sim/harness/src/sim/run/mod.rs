@@ -26,7 +26,8 @@ use self::servers::equip;
 use self::verdict::Checked;
 use crate::machine::NodeNo;
 use crate::plan::rows::Fault;
-use crate::report::Verdict;
+use crate::report::finding::Attempted;
+use crate::report::{Finding, Verdict};
 use crate::run::decode::Detector;
 use crate::run::{self, Course, Extras, lock};
 use crate::sim::describe::clients::{AnyCall, Clients};
@@ -54,7 +55,7 @@ struct Shared {
     script: Option<AnyScript>,
     script_limit: Duration,
     /// Set when the script has ended. The error says what has not happened in time.
-    script_end: SetOnce<Result<(), String>>,
+    script_end: SetOnce<Attempted>,
     settle: Duration,
     find_mistake: Option<fn() -> Option<String>>,
     mistake: OnceLock<String>,
@@ -130,8 +131,7 @@ pub(super) fn run(
     if let Some(mistake) =
         shared.mistake.get().filter(|_| checked.run.report.verdict == Verdict::Ok)
     {
-        checked.run.report.verdict = Verdict::Harness;
-        checked.run.report.explanation = mistake.clone();
+        checked.run.report.lead_with(Verdict::Harness, Finding::new(mistake));
         return checked;
     }
     if let Some(clients) = &sim.clients {

@@ -20,8 +20,10 @@ use tokio::sync::{mpsc, oneshot};
 use super::Shared;
 use crate::machine::NodeNo;
 use crate::plan::FaultKind;
+use crate::report::Finding;
+use crate::report::finding::Attempted;
 use crate::run::{BoxFuture, Cluster, Death, Overseer, Servers as _, host, lock};
-use crate::sim::describe::job::Attempt;
+use crate::sim::describe::role::Asking;
 use crate::sim::draw::limits::Limits;
 
 /// The pause between two looks at a node.
@@ -70,7 +72,7 @@ pub(super) struct State {
     failing: BTreeSet<(usize, NodeNo)>,
     has_migrated: bool,
     healed: Option<Instant>,
-    stuck: Vec<String>,
+    stuck: Vec<Finding>,
 }
 
 impl State {
@@ -124,7 +126,7 @@ impl Overseer for Orchestrator {
             if done.is_closed() {
                 system::count("deploy_too_late");
             } else if let Err(why) = self.deploy(kind, &nodes, pause).await {
-                self.state().stuck.push(why);
+                self.state().stuck.push(*why);
             }
             done.send(()).ok();
         });
@@ -154,7 +156,7 @@ impl Orchestrator {
     }
 
     /// Waits for the deploy under way, now that the faults are over. Returns why it is stuck.
-    pub(super) async fn finish(&self) -> Vec<String> {
+    pub(super) async fn finish(&self) -> Vec<Finding> {
         self.state().healed = Some(time::now());
         let _turn = self.turn.lock().await;
         std::mem::take(&mut self.state().stuck)
@@ -175,7 +177,7 @@ impl Orchestrator {
         kind: crate::plan::rows::Fault,
         nodes: &[NodeNo],
         pause: Duration,
-    ) -> Result<(), String> {
+    ) -> Attempted {
         let is_release = kind != crate::plan::rows::Fault::RollingRestart;
         if is_release && !std::mem::replace(&mut self.state().has_migrated, true) {
             // The old version must bear the migration, whichever role brings it.
@@ -201,14 +203,16 @@ impl Orchestrator {
         Ok(())
     }
 
-    async fn migrate(&self, pause: Duration) -> Result<(), String> {
+    async fn migrate(&self, pause: Duration) -> Attempted {
         for (helper, role) in (2..).zip(&self.shared.roles) {
             for step in &role.migration {
                 let (name, from) = (&role.name, time::now());
                 event::observe(|| Step(format!("a migration of {name} begins")));
                 while let Err(why) = self.on_helper(helper, step()).await {
                     if self.is_late(from) {
-                        return Err(format!("the migration of {name} does not succeed: {why}"));
+                        return Err(
+                            format!("the migration of {name} does not succeed: {why}").into()
+                        );
                     }
                     system::count("migration_repeated");
                     time::sleep(RETRY_PAUSE).await;
@@ -219,12 +223,7 @@ impl Orchestrator {
         Ok(())
     }
 
-    async fn replace(
-        &self,
-        node: NodeNo,
-        is_upgraded: bool,
-        pause: Duration,
-    ) -> Result<(), String> {
+    async fn replace(&self, node: NodeNo, is_upgraded: bool, pause: Duration) -> Attempted {
         if self.shared.role(node).has_zero_downtime {
             self.until_next_call().await;
         }
@@ -283,7 +282,7 @@ impl Orchestrator {
         }
     }
 
-    pub(super) async fn until_ready(&self, node: NodeNo) -> Result<(), String> {
+    pub(super) async fn until_ready(&self, node: NodeNo) -> Attempted {
         let (from, id) = (time::now(), self.cluster.node_machine(node));
         loop {
             time::sleep(LOOK).await;
@@ -294,7 +293,7 @@ impl Orchestrator {
                 false => Err("it does not run".to_owned()),
             };
             if result.is_ok() || self.is_late(from) {
-                return result.map_err(|heard| self.cluster.complaint(node, &heard));
+                return result.map_err(|heard| self.cluster.complaint(node, &heard).into());
             }
         }
     }
@@ -307,7 +306,7 @@ impl Orchestrator {
     }
 
     /// Runs `work` on the helper machine with this number, which is added at its first use.
-    async fn on_helper(&self, number: u32, work: Attempt) -> Result<(), String> {
+    async fn on_helper(&self, number: u32, work: Asking) -> Result<(), String> {
         let add = || {
             let id = machine::add(
                 &format!("observer-{number}"),

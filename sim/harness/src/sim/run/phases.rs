@@ -16,6 +16,7 @@ use super::relay::Relay;
 use super::script_runs::Staged;
 use super::work::{PROGRESS_WITHIN, RETRY_PAUSE};
 use crate::machine::ClientNo;
+use crate::report::Finding;
 use crate::run::trial::QUIET_BEFORE_FAULT;
 use crate::run::{Cluster, Workload, lock};
 use crate::sim::describe::role::FileSystem;
@@ -31,26 +32,26 @@ pub(super) struct Running {
 
     pub(super) baseline: Baseline,
     /// Why the set-up of a job has failed.
-    pub(super) failed_set_up: Option<String>,
+    pub(super) failed_set_up: Option<Box<Finding>>,
 }
 
 impl Running {
-    /// Waits for the clients from this place on. Returns a sentence for each that is late.
-    async fn join_clients(&mut self, from: usize) -> Vec<String> {
+    /// Waits for the clients from this place on. Returns a finding for each that is late.
+    async fn join_clients(&mut self, from: usize) -> Vec<Finding> {
         let timeout = self.shared.clients.as_ref().and_then(|clients| clients.timeout);
         let timeout = timeout.max(self.shared.jobs.iter().map(|job| job.limit).max());
         let deadline = time::now() + PROGRESS_WITHIN + timeout.unwrap_or_default();
         let mut stuck = Vec::new();
         for (client, done) in self.clients.drain(from..) {
             if time::timeout_at(deadline, done).await.is_err() {
-                stuck.push(format!("client {client} has not finished its last operation"));
+                stuck.push(format!("client {client} has not finished its last operation").into());
             }
         }
         stuck
     }
 
-    /// Waits until each node has stayed up once. Returns a sentence for each that does not.
-    async fn await_uptime(&self) -> Vec<String> {
+    /// Waits until each node has stayed up once. Returns a finding for each that does not.
+    async fn await_uptime(&self) -> Vec<Finding> {
         let deadline = time::now() + self.shared.ready_within + PROGRESS_WITHIN;
         let mut stuck = Vec::new();
         for node in self.cluster.stage().node_numbers() {
@@ -58,7 +59,8 @@ impl Running {
             while let Err(why) = check(self.shared.plan().index_in_role(node.index())) {
                 if time::now() >= deadline {
                     let name = self.cluster.stage().machine_name(node.0);
-                    stuck.push(format!("node {name} does not stay up: {why}"));
+                    let finding = why.after(&format!("node {name} does not stay up: "));
+                    stuck.push(Finding { machine: Some(name), ..finding });
                     break;
                 }
                 time::sleep(RETRY_PAUSE).await;
@@ -116,6 +118,67 @@ impl Running {
         }
     }
 
+    /// Lets the clients end, and the system recover. Returns what has not happened in time.
+    async fn finish(&mut self) -> Vec<Finding> {
+        let mut stuck = Vec::new();
+        if self.shared.script.is_some() {
+            stuck.extend(self.shared.script_end.wait().await.clone().err().map(|why| *why));
+        }
+        if let Some(restore) = self.shared.jobs.iter().find_map(|job| job.restore) {
+            stuck = self.join_clients(self.clients.len().saturating_sub(1)).await;
+            restore();
+        }
+        if self.shared.plan().wide_last_links {
+            self.widen_links();
+        }
+        stuck.extend(self.orchestrator.finish().await);
+        if stuck.is_empty() {
+            stuck = self.cluster.late_nodes().await;
+        }
+        stuck.extend(self.join_clients(0).await);
+        if stuck.is_empty() && !self.baseline.is_empty() {
+            let (shared, baseline) = (Arc::clone(&self.shared), self.baseline.clone());
+            stuck.extend(
+                self.observe(async move { shared.recover(&baseline, true).await })
+                    .await
+                    .err()
+                    .map(|why| *why),
+            );
+        }
+        if stuck.is_empty() {
+            if !self.shared.settle.is_zero() {
+                time::sleep(self.shared.settle).await;
+            }
+            if !self.shared.relayed_tests().is_empty() && self.shared.relay().fault_ns().is_some() {
+                self.on_last_client(Arc::clone(&self.shared).review()).await;
+            }
+            let last = Arc::clone(&self.shared).work_last(self.baseline.clone());
+            stuck.extend(self.observe(last).await.err().map(|why| *why));
+        }
+        let has_jobs = stuck.is_empty() && !self.shared.jobs.is_empty();
+        if has_jobs && !self.shared.plan().clients.is_empty() {
+            stuck.extend(
+                self.on_last_client(Arc::clone(&self.shared).last_jobs())
+                    .await
+                    .err()
+                    .map(|why| *why),
+            );
+        }
+        if stuck.is_empty()
+            && self.shared.plan().testing.is_some()
+            && let Some(staged) = self.staged_script()
+        {
+            stuck.extend(self.on_last_client(staged.check_recovery()).await.err().map(|why| *why));
+        }
+        if stuck.is_empty() && self.shared.plan().awaits_uptime {
+            stuck = self.await_uptime().await;
+        }
+        if let Some(mistake) = self.shared.find_mistake.and_then(|find| find()) {
+            self.shared.mistake.get_or_init(|| mistake);
+        }
+        stuck
+    }
+
     fn staged_script(&self) -> Option<Staged> {
         Some(Staged {
             script: self.shared.script.clone()?,
@@ -165,7 +228,8 @@ impl Workload for Running {
     }
 
     async fn prepare(&mut self) -> Vec<String> {
-        Vec::from_iter(self.failed_set_up.take())
+        let stuck = Vec::from_iter(self.failed_set_up.take().map(|why| *why));
+        self.cluster.in_words(stuck)
     }
 
     fn begin(&mut self, start_ns: u64) {
@@ -208,55 +272,8 @@ impl Workload for Running {
     }
 
     async fn heal(&mut self) -> Vec<String> {
-        let mut stuck = Vec::new();
-        if self.shared.script.is_some() {
-            stuck.extend(self.shared.script_end.wait().await.clone().err());
-        }
-        if let Some(restore) = self.shared.jobs.iter().find_map(|job| job.restore) {
-            stuck = self.join_clients(self.clients.len().saturating_sub(1)).await;
-            restore();
-        }
-        if self.shared.plan().wide_last_links {
-            self.widen_links();
-        }
-        stuck.extend(self.orchestrator.finish().await);
-        if stuck.is_empty() {
-            stuck = self.cluster.all_ready().await;
-        }
-        stuck.extend(self.join_clients(0).await);
-        if stuck.is_empty() && !self.baseline.is_empty() {
-            let (shared, baseline) = (Arc::clone(&self.shared), self.baseline.clone());
-            stuck.extend(
-                self.observe(async move { shared.recover(&baseline, true).await }).await.err(),
-            );
-        }
-        if stuck.is_empty() {
-            if !self.shared.settle.is_zero() {
-                time::sleep(self.shared.settle).await;
-            }
-            if !self.shared.relayed_tests().is_empty() && self.shared.relay().fault_ns().is_some() {
-                self.on_last_client(Arc::clone(&self.shared).review()).await;
-            }
-            let last = Arc::clone(&self.shared).work_last(self.baseline.clone());
-            stuck.extend(self.observe(last).await.err());
-        }
-        let has_jobs = stuck.is_empty() && !self.shared.jobs.is_empty();
-        if has_jobs && !self.shared.plan().clients.is_empty() {
-            stuck.extend(self.on_last_client(Arc::clone(&self.shared).last_jobs()).await.err());
-        }
-        if stuck.is_empty()
-            && self.shared.plan().testing.is_some()
-            && let Some(staged) = self.staged_script()
-        {
-            stuck.extend(self.on_last_client(staged.check_recovery()).await.err());
-        }
-        if stuck.is_empty() && self.shared.plan().awaits_uptime {
-            stuck = self.await_uptime().await;
-        }
-        if let Some(mistake) = self.shared.find_mistake.and_then(|find| find()) {
-            self.shared.mistake.get_or_init(|| mistake);
-        }
-        stuck
+        let stuck = self.finish().await;
+        self.cluster.in_words(stuck)
     }
 
     fn evidence(self) {}

@@ -9,6 +9,7 @@ use super::Shared;
 use super::work::{PROGRESS_WITHIN, RETRY_PAUSE};
 use crate::dice::Dice;
 use crate::plan::Plan as _;
+use crate::report::finding::Attempted;
 use crate::run::lock;
 use crate::sim::describe::check::Outcome;
 use crate::sim::describe::recovery::{FIRST_PROBE, Kind, Recovery};
@@ -47,7 +48,7 @@ impl Shared {
     }
 
     /// Repeats the reads, or the other kinds, until each has worked on as many targets as before.
-    pub(super) async fn recover(&self, baseline: &Baseline, are_reads: bool) -> Result<(), String> {
+    pub(super) async fn recover(&self, baseline: &Baseline, are_reads: bool) -> Attempted {
         let Some(recovery) = self.recovery() else { return Ok(()) };
         for (kind, before) in
             recovery.kinds.iter().zip(baseline).filter(|(kind, _)| kind.is_read == are_reads)
@@ -74,7 +75,8 @@ impl Shared {
                         "{name} does not recover within {:?}. It worked on {then} of the targets \
                          before the faults, and now on {now}: {reason}",
                         recovery.within
-                    ));
+                    )
+                    .into());
                 } else if now < then {
                     time::sleep(recovery.within / 30).await;
                 }

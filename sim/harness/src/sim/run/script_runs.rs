@@ -19,7 +19,8 @@ use super::orchestrator::Orchestrator;
 use super::relay::resend::Backoff;
 use super::relay::round::{Handling, Round};
 use super::work::RETRY_PAUSE;
-use crate::output::plain;
+use crate::report::Finding;
+use crate::report::finding::Attempted;
 use crate::report::steps::Doubt;
 use crate::run::{Cluster, Faults, lock};
 use crate::sim::describe::control::AnyScript;
@@ -40,7 +41,7 @@ pub(super) struct Staged {
 
 impl Staged {
     /// Runs the script in the time for faults. The error says what has not happened in time.
-    pub(super) async fn direct(self) -> Result<(), String> {
+    pub(super) async fn direct(self) -> Attempted {
         let is_calm = || self.faults().is_calm_for(self.shared.ready_within);
         let Some(relay) = self.shared.relay.get() else {
             return play(&self, pending(), |end| {
@@ -58,7 +59,7 @@ impl Staged {
     }
 
     /// After the faults, shows that the system serves. The error says why it does not.
-    pub(super) async fn check_recovery(self) -> Result<(), String> {
+    pub(super) async fn check_recovery(self) -> Attempted {
         let repeats = self.shared.plan().testing.is_some_and(|testing| testing.repeats);
         let relay = self.shared.relay();
         if repeats && relay.fault_ns().is_none() {
@@ -80,7 +81,7 @@ impl Staged {
     }
 
     /// Stops the script at each of its responses in turn. After each stop it must pass.
-    async fn verify_repetition(&self) -> Result<(), String> {
+    async fn verify_repetition(&self) -> Attempted {
         for responses in 0..STOPS_MAX {
             if self.play_again(Handling::StopAfter(responses)).await? {
                 break;
@@ -91,17 +92,17 @@ impl Staged {
     }
 
     /// Runs the script once more, when the nodes are ready. False: it was stopped.
-    async fn play_again(&self, handling: Handling) -> Result<bool, String> {
+    async fn play_again(&self, handling: Handling) -> Attempted<bool> {
         for node in self.cluster.stage().node_numbers() {
             self.orchestrator.until_ready(node).await?;
         }
         match self.play_relayed(handling).await.0 {
             End::Passed => Ok(true),
             End::Stopped => Ok(false),
-            End::Error(why) | End::Late(why) => Err(format!(
-                "after all faults, the script runs again, but {}",
-                plain(why.as_bytes())
-            )),
+            End::Error(why) | End::Late(why) => {
+                let why = why.after("the script runs again, but ");
+                Err(Finding { is_after_faults: true, ..why }.into())
+            }
         }
     }
 
@@ -121,13 +122,13 @@ impl Staged {
 }
 
 /// States the result of a script. With a `doubt`, an error is exempt.
-fn state(end: End, doubt: Option<Doubt>) -> Result<(), String> {
-    let result = |holds, details| {
+fn state(end: End, doubt: Option<Doubt>) -> Attempted {
+    let result = |holds, details: Finding| {
         event::observe(|| Stated::new(CHECK, Demand::NeverFalse, Some(holds), details));
     };
     match (end, doubt) {
-        (End::Late(what), _) => return Err(plain(what.as_bytes())),
-        (End::Passed | End::Stopped, _) => result(true, String::new()),
+        (End::Late(what), _) => return Err(what.into()),
+        (End::Passed | End::Stopped, _) => result(true, Finding::default()),
         (End::Error(_), Some(doubt)) => exempt(doubt.name()),
         (End::Error(details), None) => result(false, details),
     }

@@ -14,9 +14,10 @@ use starling_world::{fs, machine, signal, task, time};
 
 use super::Shared;
 use crate::machine::NodeNo;
+use crate::report::Finding;
 use crate::run::decode::Detector;
 use crate::run::{BoxFuture, Cluster, Probe, Servers, address, lock};
-use crate::sim::describe::job::Attempt;
+use crate::sim::describe::role::Asking;
 use crate::sim::describe::role::{FileSystem, Server};
 
 /// The folder of a server on its own disk.
@@ -113,6 +114,12 @@ impl Servers for Shared {
         self.detector
     }
 
+    fn diagnose(&self, node: NodeNo, finding: &mut Finding) {
+        if let Some(add) = &self.role(node).diagnosis {
+            add(self.plan().index_in_role(node.index()), finding);
+        }
+    }
+
     fn is_repeatable(&self, node: NodeNo, request: &str) -> bool {
         self.role(node).is_repeatable(request)
     }
@@ -155,7 +162,7 @@ async fn make_folder() -> std::io::Result<()> {
 /// A role's own probe, which has its own time limit.
 struct Own<F>(F);
 
-impl<F: Fn() -> Attempt + Send> Probe for Own<F> {
+impl<F: Fn() -> Asking + Send> Probe for Own<F> {
     fn check(&mut self, _deadline: Instant) -> BoxFuture<'_, Result<(), String>> {
         (self.0)()
     }

@@ -23,6 +23,7 @@ use super::relay::round::{Handling, Round};
 use super::relay::turns::{self, Lane};
 use super::trial_work::exempt;
 use crate::plan::rows::Fault;
+use crate::report::Finding;
 use crate::report::steps::{Doubt, TestResult};
 use crate::run::lock;
 use crate::sim::describe::job::Job;
@@ -52,7 +53,7 @@ struct Finished {
 struct Failure {
     /// The place of the test.
     test: usize,
-    details: String,
+    details: Box<Finding>,
     /// False: it has timed out, or called itself inconclusive.
     has_result: bool,
 }
@@ -122,7 +123,7 @@ impl Shared {
             };
             if !backoff.next().await && !failed.is_empty() {
                 lock(&self.findings).is_broken = true;
-                self.fail(failure.test, failure.details.clone());
+                self.fail(failure.test, (*failure.details).clone());
                 return None;
             }
             failed.push(failure.test);
@@ -143,7 +144,7 @@ impl Shared {
                     failure.get_or_insert(Failure { test, details, has_result: true });
                 }
                 Err(why) => {
-                    let details = format!("the script {why}");
+                    let details = why.after("the script ").into();
                     failure.get_or_insert(Failure { test, details, has_result: false });
                 }
             }
@@ -227,9 +228,9 @@ impl Shared {
             }
             let details = match &cause {
                 Cause::Failure(failure) => {
-                    format!("{}\n{}", own.account(test).join("\n"), failure.details)
+                    failure.details.clone().after(&(own.account(test).join("\n") + "\n"))
                 }
-                Cause::Losses(losses, _) => losses[0].sentences(),
+                Cause::Losses(losses, _) => losses[0].sentences().into(),
             };
             self.fail(cause.test(), details);
         }
@@ -279,7 +280,7 @@ impl Shared {
         result.may_carry = job.is_carried && is_outage && !self.carries();
     }
 
-    fn fail(&self, test: usize, details: String) {
+    fn fail(&self, test: usize, details: Finding) {
         event::observe(|| Stated::new(&self.test(test).name, Demand::Always, Some(false), details));
     }
 }

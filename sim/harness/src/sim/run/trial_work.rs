@@ -19,6 +19,7 @@ use super::Shared;
 use super::orchestrator::is_disturbed;
 use super::work::RETRY_PAUSE;
 use crate::machine::ClientNo;
+use crate::report::finding::Attempted;
 use crate::run::{self, Cluster, lock};
 use crate::sim::describe::job::Job;
 use crate::sim::describe::stated::{Demand, Stated};
@@ -118,7 +119,7 @@ impl Shared {
     }
 
     /// Runs the jobs after the faults, up to the first one that fails.
-    pub(super) async fn last_jobs_in_trial(&self) -> Result<(), String> {
+    pub(super) async fn last_jobs_in_trial(&self) -> Attempted {
         let last = self.plan().scripts.iter().filter(|run| run.at_ms.is_none());
         for job in last.filter_map(|run| self.job(&run.name)) {
             // A test is carried only after a run with the same fault, in which all these passed.
@@ -126,8 +127,7 @@ impl Shared {
             if has_served || self.may_have_doubled() || lock(&self.findings).is_broken {
                 break;
             }
-            let stuck = |why| format!("after all faults, the script {} {why}", job.name);
-            if !self.insist_on(job, || false).await.map_err(stuck)? {
+            if !self.insist_on(job, || false).await.map_err(|why| job.stuck(*why))? {
                 return Ok(());
             }
         }
@@ -141,11 +141,7 @@ impl Shared {
 
     /// Repeats `job` until it passes, `may_fail`, or has had its time and a second attempt. True if
     /// it has passed. The error says why the last attempt came to no result.
-    pub(super) async fn insist_on(
-        &self,
-        job: &Job,
-        may_fail: fn() -> bool,
-    ) -> Result<bool, String> {
+    pub(super) async fn insist_on(&self, job: &Job, may_fail: fn() -> bool) -> Attempted<bool> {
         let Some(attempt) = &job.in_trial else { return (job.run)().await.map(|()| true) };
         let (deadline, mut pause) = (time::now() + self.ready_within, RETRY_PAUSE);
         let mut failures = 0;

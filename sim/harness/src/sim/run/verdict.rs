@@ -5,9 +5,9 @@ use std::any::Any;
 use starling_events::world;
 use starling_world::trace;
 
-use crate::page::seconds;
+use crate::page::{Interval, seconds};
 use crate::report::steps::Doubt;
-use crate::report::{Report, Verdict};
+use crate::report::{Finding, Report, Verdict};
 use crate::run::Run;
 use crate::sim::describe::check::{Call, Outcome, Violation};
 use crate::sim::describe::clients::{AnyCall, Clients};
@@ -32,11 +32,26 @@ pub(crate) struct Checked {
 pub(crate) struct Found {
     /// The number and the name of the invariant.
     pub(crate) invariant: (u8, String),
+    pub(crate) finding: Finding,
+    /// The calls that prove it.
     pub(crate) violation: Violation,
-    /// The lines that prove it.
-    pub(crate) proof: Vec<String>,
     /// The place of the observation after which an assertion was false.
     pub(crate) observation: Option<usize>,
+}
+
+impl Found {
+    fn new(invariant: (u8, String), finding: Finding) -> Self {
+        let finding = Finding { invariant: Some(invariant.1.clone()), ..finding };
+        Self { invariant, finding, violation: Violation::default(), observation: None }
+    }
+
+    /// True if it names `call`, which is at `place` in the history.
+    fn names(&self, place: usize, call: &Call<String, String>) -> bool {
+        let is_call = |row: &Interval| {
+            row.from_ns == call.from_ns && row.to_ns.is_none_or(|to_ns| to_ns == call.to_ns)
+        };
+        self.violation.calls.contains(&place) || self.violation.counterexample.iter().any(is_call)
+    }
 }
 
 impl Checked {
@@ -91,8 +106,16 @@ impl Checked {
         } else {
             violation.counterexample.iter().map(|row| row.line()).collect()
         };
-        let invariant = number(sim, name);
-        self.found.push(Found { invariant, violation, proof, observation: None });
+        let finding = Finding { proof, ..Finding::new(&violation.text) };
+        let mut found = Found { violation, ..Found::new(number(sim, name), finding) };
+        for (place, call) in self.calls.iter().enumerate() {
+            if found.names(place, call) {
+                found.finding.requests.push(call.id);
+                found.finding.clients.push(call.client);
+                found.finding.at_ns = found.finding.at_ns.max(Some(call.to_ns));
+            }
+        }
+        self.found.push(found);
     }
 
     pub(super) fn check_observations(&mut self, sim: &Sim) {
@@ -119,13 +142,10 @@ impl Checked {
             proof.reverse();
             let last = &observations[place];
             let text = format!("it is false after {} observed {}", who(last), last.text);
-            let invariant = number(sim, &assertion.name);
-            self.found.push(Found {
-                invariant,
-                violation: text.into(),
-                proof,
-                observation: Some(place),
-            });
+            let (machine, at_ns) = (Some(who(last)), Some(last.at_ns));
+            let finding = Finding { machine, at_ns, proof, ..Finding::new(text) };
+            let found = Found::new(number(sim, &assertion.name), finding);
+            self.found.push(Found { observation: Some(place), ..found });
         }
     }
 
@@ -138,19 +158,24 @@ impl Checked {
             if stated.is_violation() && !names[known..].contains(&stated.name) {
                 names.push(stated.name.clone());
                 let who = self.run.machine_name(seen.process.machine.number());
-                let mut text = format!("it fails on {who} at {}", seconds(seen.at_ns));
-                let mut proof = Vec::from_iter(stated.details.lines().map(str::to_owned));
+                let mut finding = Finding {
+                    text: format!("it fails on {who} at {}", seconds(seen.at_ns)),
+                    variant: Some(String::new()),
+                    machine: Some(who),
+                    at_ns: Some(seen.at_ns),
+                    exit_code: stated.details.exit_code,
+                    error: stated.details.error.clone(),
+                    proof: stated.details.to_string().trim().lines().map(str::to_owned).collect(),
+                    ..Finding::default()
+                };
                 if let Some(damage) = &stated.damage {
-                    text.clone_from(&damage.sentence);
-                    proof.extend(damage.real_lines());
+                    finding.text.clone_from(&damage.sentence);
+                    finding.proof.extend(damage.real_lines());
                     self.run.report.damage.get_or_insert_with(|| (**damage).clone());
                 }
-                self.found.push(Found {
-                    invariant: (u8::try_from(names.len()).unwrap_or(u8::MAX), stated.name.clone()),
-                    violation: text.into(),
-                    proof,
-                    observation: Some(place),
-                });
+                let number = u8::try_from(names.len()).unwrap_or(u8::MAX);
+                let found = Found::new((number, stated.name.clone()), finding);
+                self.found.push(Found { observation: Some(place), ..found });
             }
         }
     }
@@ -174,23 +199,15 @@ impl Checked {
         self.run.report.digest = format!("{:032x}", self.run.trace.digest() ^ spread);
     }
 
-    /// Writes the verdict and the explanation into the report.
+    /// Writes the verdict and the findings into the report.
     pub(super) fn conclude(&mut self, sim: &Sim) {
         let is_safe = self.found.is_empty();
-        self.found.extend(self.run.stuck.iter().map(|sentence| Found {
-            invariant: number(sim, PROGRESS),
-            violation: sentence.clone().into(),
-            proof: Vec::new(),
-            observation: None,
-        }));
+        let late = self.run.late.iter().map(|late| Found::new(number(sim, PROGRESS), late.clone()));
+        self.found.extend(late);
         let report = &mut self.run.report;
         report.count(PROGRESS, None, 1);
         report.violated = self.found.iter().map(|found| found.invariant.clone()).collect();
-        let paragraphs = self.found.iter().map(|Found { invariant, violation, proof, .. }| {
-            let proof: String = proof.iter().map(|line| format!("\n    {line}")).collect();
-            format!("[{}] {}{proof}", invariant.1, violation.text)
-        });
-        report.explanation = paragraphs.collect::<Vec<_>>().join("\n\n");
+        report.set_findings(self.found.iter().map(|found| found.finding.clone()).collect());
         if report.verdict == Verdict::Ok && !self.found.is_empty() {
             report.verdict = if is_safe { Verdict::Liveness } else { Verdict::Safety };
         }

@@ -14,6 +14,8 @@ use super::trial_work::exempt;
 use crate::dice::Dice;
 use crate::machine::ClientNo;
 use crate::plan::Plan as _;
+use crate::report::Finding;
+use crate::report::finding::Attempted;
 use crate::run::{self, Cluster, lock};
 use crate::sim::describe::check::{Call, Outcome};
 use crate::sim::describe::clients::{CLIENTS, Client};
@@ -179,7 +181,7 @@ impl Shared {
         }
     }
 
-    async fn attempt(&self, job: &Job) -> Result<(), String> {
+    async fn attempt(&self, job: &Job) -> Attempted {
         let result = (job.run)().await;
         lock(&self.attempts).push((job.name.clone(), result.is_ok()));
         result
@@ -196,7 +198,7 @@ impl Shared {
     }
 
     /// Repeats each last operation until it succeeds. The error says which does not in time.
-    pub(super) async fn work_last(self: Arc<Self>, baseline: Baseline) -> Result<(), String> {
+    pub(super) async fn work_last(self: Arc<Self>, baseline: Baseline) -> Attempted {
         for last in &self.plan().last_operations {
             self.insist(last).await?;
         }
@@ -204,13 +206,14 @@ impl Shared {
     }
 
     /// Performs `last` and the operations that follow it. Each success renews their time.
-    async fn insist(&self, last: &LastOperation) -> Result<(), String> {
+    async fn insist(&self, last: &LastOperation) -> Attempted {
         let (who, mut op) = ((self.plan().stage().observer(), last.id), last.op.clone());
         let (mut attempt, mut reason) = (0, None);
         let stuck = |op: &Value, what: String, reason: Option<String>| {
             let why = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
             let op = self.clients.as_ref().and_then(|all| all.operations.describe(op).ok());
-            Err(format!("after all faults, {} {what}{why}", op.unwrap_or_default()))
+            let finding = Finding::new(format!("{} {what}{why}", op.unwrap_or_default()));
+            Err(Finding { is_after_faults: true, ..finding }.into())
         };
         while attempt < self.calls_max() {
             let succeed = async {
@@ -236,13 +239,13 @@ impl Shared {
     }
 
     /// Repeats each last job until it comes to a result.
-    pub(super) async fn last_jobs(self: Arc<Self>) -> Result<(), String> {
+    pub(super) async fn last_jobs(self: Arc<Self>) -> Attempted {
         if self.plan().trial {
             return self.last_jobs_in_trial().await;
         }
         let last = self.plan().scripts.iter().filter(|run| run.at_ms.is_none());
         for job in last.filter_map(|run| self.jobs.iter().find(|job| job.name == run.name)) {
-            let stuck = |why| format!("after all faults, the script {} {why}", job.name);
+            let stuck = |why: Box<Finding>| job.stuck(*why);
             if job.is_suite {
                 self.insist_on(job, || false).await.map_err(stuck)?;
                 continue;

@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use starling_guest::internal::{Child, has_started};
+use starling_harness::internal::Attempted;
 use starling_harness::internal::is_disturbed;
 use starling_world::{disk, process, signal, system, time, volume};
 
@@ -14,7 +15,7 @@ use super::process::Process;
 use super::state::{PostStart, state};
 use crate::file::service::{Hook, Service, Stage};
 use crate::run::assertions::tapped;
-use crate::run::with_output;
+use crate::run::ended;
 
 /// The pause before a `post_start` is repeated.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -30,7 +31,7 @@ impl Process {
             let from_ns = starling_world::now();
             while let Err(why) = self.run_hook("post_start", hook).await {
                 if !is_disturbed() {
-                    system::fail(format!("{} cannot be set up: {why}", self.server.name));
+                    why.after(&format!("{} cannot be set up: ", self.server.name)).fail();
                 }
                 system::count("post_start_repeated");
                 self.note(Obstacle::FailedHook(why));
@@ -53,18 +54,14 @@ impl Process {
             self.wait_for(self.place, Stage::Ready).await;
             let from_ns = starling_world::now();
             if let Err(why) = self.run_hook("post_ready", hook).await {
-                system::fail(format!("{} cannot be set up: {why}", self.server.name));
+                why.after(&format!("{} cannot be set up: ", self.server.name)).fail();
             }
             self.make_durable(from_ns);
         }
     }
 
     /// Runs a hook that stands under `key`. The error says how it has failed.
-    async fn run_hook(
-        &self,
-        key: &'static str,
-        Hook { line, program }: &Hook,
-    ) -> Result<(), String> {
+    async fn run_hook(&self, key: &'static str, Hook { line, program }: &Hook) -> Attempted {
         let mut child = Child::start(tapped(program), None);
         let exit = loop {
             self.note(Obstacle::Hook { key, line: Some(*line), output: child.last_output() });
@@ -79,7 +76,7 @@ impl Process {
             Ok(())
         } else {
             let text = format!("its `{key}` in line {line} ends with {}.", exit.words);
-            Err(with_output(&text, &child.last_output()))
+            Err(ended(text, &exit, child.last_output()).into())
         }
     }
 

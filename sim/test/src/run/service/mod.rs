@@ -51,7 +51,8 @@ fn add(sim: &mut Sim, file: &'static File, place: usize) {
         .stops_itself()
         .disk(service.trust.file_system())
         .aliases(&service.aliases)
-        .ready_when(move |index| probe(place, index));
+        .ready_when(move |index| probe(place, index))
+        .diagnose(move |index, finding| state::diagnose(place, index, finding));
     deploy::describe(role, file, place);
     if let Some(mock) = &service.mock {
         for own in &mock.fronts {

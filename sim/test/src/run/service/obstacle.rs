@@ -1,13 +1,13 @@
 //! Why a replica is not ready, and the words for that.
 
-use std::fmt;
 use std::time::Duration;
 
 use starling_guest::internal::Exit;
+use starling_harness::report::Finding;
 
-use crate::run::with_output;
+use crate::run::ended;
 
-/// Each `output` is a paragraph with last lines, or empty.
+/// Each `output` has the last lines of a program.
 #[derive(Clone, Default)]
 pub(super) enum Obstacle {
     #[default]
@@ -19,18 +19,18 @@ pub(super) enum Obstacle {
     Hook {
         key: &'static str,
         line: Option<usize>,
-        output: String,
+        output: Vec<String>,
     },
     /// It will be repeated. With the words for its end.
-    FailedHook(String),
+    FailedHook(Box<Finding>),
     /// It runs once, and has not ended.
     Incomplete {
-        output: String,
+        output: Vec<String>,
     },
     Unchecked,
     Unready {
         why: Unready,
-        output: String,
+        output: Vec<String>,
     },
 }
 
@@ -52,46 +52,59 @@ pub(super) enum Unready {
     /// `output` is that of the check.
     Exited {
         exit: Exit,
-        output: String,
+        output: Vec<String>,
     },
     Late {
         limit: Duration,
-        output: String,
+        output: Vec<String>,
     },
 }
 
-impl fmt::Display for Obstacle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&match self {
-            Self::Down => "it does not run".to_owned(),
-            Self::WaitsFor { service } => format!("it waits for {service}"),
+impl Obstacle {
+    pub(super) fn finding(&self) -> Finding {
+        let (mut finding, output) = match self {
+            Self::Down => (Unready::Dying.finding(), None),
+            Self::WaitsFor { service } => (Finding::new(format!("it waits for {service}")), None),
             Self::Hook { key, line, output } => {
                 let place = line.map(|line| format!(" in line {line}")).unwrap_or_default();
-                with_output(&format!("its `{key}`{place} has not ended"), output)
+                (Finding::new(format!("its `{key}`{place} has not ended")), Some(output))
             }
-            Self::FailedHook(words) => words.clone(),
-            Self::Incomplete { output } => with_output("it has not completed", output),
-            Self::Unchecked => "its first check of readiness has not ended".to_owned(),
-            Self::Unready { why, output } => with_output(&why.to_string(), output),
-        })
+            Self::FailedHook(finding) => ((**finding).clone(), None),
+            Self::Incomplete { output } => (Finding::new("it has not completed"), Some(output)),
+            Self::Unchecked => (Finding::new("its first check of readiness has not ended"), None),
+            Self::Unready { why, output } => (why.finding(), Some(output)),
+        };
+        finding.is_waiting = matches!(self, Self::WaitsFor { .. });
+        match output {
+            Some(output) => finding.with_output(output.clone()),
+            None => finding,
+        }
     }
 }
 
-impl fmt::Display for Unready {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&match self {
-            Self::Dying => Obstacle::Down.to_string(),
-            Self::Closed(error) => error.clone(),
-            Self::LocalOnly { port } => {
-                format!("it listens on port {port} of localhost only: bind it to 0.0.0.0")
+impl Unready {
+    fn finding(&self) -> Finding {
+        let with_output = |mut text: String, output: &[String]| {
+            if !output.is_empty() {
+                text += &format!("\nthe check's last output:\n    {}", output.join("\n    "));
             }
-            Self::Http { path, what } => format!("GET {path} {what}"),
+            text
+        };
+        match self {
+            Self::Dying => Finding::new("it does not run"),
+            Self::Closed(error) => Finding::new(error),
+            Self::LocalOnly { port } => Finding::new(format!(
+                "it listens on port {port} of localhost only: bind it to 0.0.0.0"
+            )),
+            Self::Http { path, what } => Finding::new(format!("GET {path} {what}")),
             Self::Exited { exit, output } => {
-                with_output(&format!("its check of readiness ends with {}", exit.words), output)
+                let text = format!("its check of readiness ends with {}", exit.words);
+                ended(with_output(text, output), exit, Vec::new())
             }
             Self::Late { limit, output } => {
-                with_output(&format!("its check of readiness takes more than {limit:?}"), output)
+                let text = format!("its check of readiness takes more than {limit:?}");
+                Finding::new(with_output(text, output))
             }
-        })
+        }
     }
 }

@@ -15,7 +15,8 @@ use starling_guest::Program;
 use starling_guest::internal::{Extras, has_started, last_output, serve, set_up};
 use starling_harness::Server;
 use starling_harness::internal::{Prepared, is_disturbed, tell_early};
-use starling_world::{aim, disk, machine, process, signal, system, time, volume};
+use starling_harness::report::Finding;
+use starling_world::{aim, disk, machine, process, signal, time, volume};
 use tokio::sync::mpsc;
 
 use super::obstacle::Obstacle;
@@ -23,7 +24,7 @@ use super::state::{State, state};
 use super::{POLL, shared_part};
 use crate::file::service::{Replica, Restart, Service, Stage};
 use crate::run::assertions::tapped;
-use crate::run::{control, setup, with_output};
+use crate::run::{control, ended, setup};
 
 /// The time in which a server that is ready finishes its first start in the background.
 const FIRST_START: Duration = Duration::from_secs(10);
@@ -89,18 +90,17 @@ impl Process {
         };
         // Its program may end before anything has seen it run.
         self.own(|state| state.is_prepared = true);
-        let (is_success, output) = (exit.code == Some(0), last_output());
-        self.own(|state| state.restarts.end(now(), is_success, &exit.words, &output));
+        let is_success = exit.code == Some(0);
+        let how = ended(format!("{}.", exit.words), &exit, last_output());
+        self.own(|state| state.restarts.end(now(), how));
         if let Some(how) = self.own(|state| state.restarts.repeated_failure())
             && !is_disturbed()
         {
             tell_early(&format!("{name} keeps restarting without any fault. It ends with {how}"));
         }
         let fail = |why: &str| -> ! {
-            system::fail(with_output(
-                &format!("{name} ends with {}, {why}.", exit.words),
-                &last_output(),
-            ))
+            let text = format!("{name} ends with {}, {why}.", exit.words);
+            ended(text, &exit, last_output()).fail()
         };
         // A service may be there only to tell that the others are set up.
         let is_done = is_success
@@ -124,7 +124,7 @@ impl Process {
             }
             _ => self.note(Obstacle::Down),
         }
-        Ended(with_output(&exit.words, &last_output()))
+        Ended(Finding::new(exit.words).with_output(last_output()).to_string())
     }
 
     fn program(&self) -> Program {

@@ -38,7 +38,7 @@ impl Process {
                     return Ok(());
                 }
                 time::sleep(*pause).await;
-                let output = child.last_output_of("the check's");
+                let output = child.last_output();
                 Err(match ended {
                     Ok(exit) => Unready::Exited { exit, output },
                     Err(_) => Unready::Late { limit: *timeout, output },

@@ -3,6 +3,8 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use starling_harness::internal::severity;
+use starling_harness::report::Finding;
 use starling_world::process::MachineId;
 use tokio::sync::{mpsc, oneshot};
 
@@ -19,6 +21,8 @@ pub(super) struct State {
     pub(super) is_prepared: bool,
     /// Why it is not at the next stage.
     pub(super) obstacle: Obstacle,
+    /// Why its last probe has failed.
+    last_probe: Finding,
     /// When its ports were first tried, and whether one was ever open.
     pub(super) tried_ns: Option<u64>,
     pub(super) has_listened: bool,
@@ -71,5 +75,21 @@ pub(in crate::run) async fn probe(place: usize, index: usize) -> Result<(), Stri
         Some(result) => result,
         None => replied.await.unwrap_or(Err(Obstacle::Down)),
     };
-    result.map_err(|obstacle| obstacle.to_string())
+    result.map_err(|obstacle| {
+        let why = obstacle.finding();
+        let words = why.to_string();
+        state(place, index, |state| state.last_probe = why);
+        words
+    })
+}
+
+/// Completes the `finding` that a replica is not ready in time.
+pub(super) fn diagnose(place: usize, index: usize, finding: &mut Finding) {
+    state(place, index, |State { last_probe, restarts, .. }| {
+        finding.is_waiting = last_probe.is_waiting;
+        finding.exit_code = restarts.last_failure.exit_code.or(last_probe.exit_code);
+        // The last line of a program that still runs is a matter of chance.
+        let trouble = last_probe.error.as_ref().filter(|line| severity(line).is_some());
+        finding.error = restarts.last_failure.error.as_ref().or(trouble).cloned();
+    });
 }

@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use starling_harness::internal::{
-    Class, Damage, Demand, Stated, is_disturbed, last_error, only_fault,
+    Attempted, Class, Damage, Demand, Stated, is_disturbed, only_fault,
 };
+use starling_harness::report::Finding;
 use starling_world::{event, time};
 
 use super::rules::{Reference, Ruling};
@@ -27,15 +28,6 @@ const OLD_OR_NEW: &str = "old-or-new";
 const MOVED_DATA: &str = "moved-data";
 const WHOLE_RESULT: &str = "whole-result";
 const SECOND_RUN: &str = "second-run";
-
-/// A broken check.
-struct Finding {
-    check: &'static str,
-    sentence: String,
-    /// The error and the last output of the run that shows it.
-    error: String,
-    output: String,
-}
 
 /// States the result of each check, up to the first that is broken.
 pub(super) async fn judge(task: &Task) {
@@ -53,19 +45,19 @@ pub(super) async fn judge(task: &Task) {
         Some(_) => Ok(()),
         None => check(task, &ended).await,
     };
-    let Err(Finding { check, sentence, error, output }) = result else { return };
-    let mut damage = Damage::new(sentence, at_ns);
-    damage.error = error;
+    let Err(mut finding) = result else { return };
+    let check = finding.invariant.take().unwrap_or_default();
+    let mut damage = Damage::new(std::mem::take(&mut finding.text), at_ns);
     if let Some((fault, call)) = only_fault().zip(ended.faulty) {
         STATE
             .with_borrow(|state| real::add(&mut damage, task, (&fault, &call), &state.usual_paths));
     }
-    let mut stated = Stated::new(check, Demand::NeverFalse, Some(false), output);
+    let mut stated = Stated::new(&check, Demand::NeverFalse, Some(false), finding);
     stated.damage = Some(damage.into());
     event::observe(|| stated);
 }
 
-async fn check(task: &Task, command: &Ended) -> Result<(), Finding> {
+async fn check(task: &Task, command: &Ended) -> Attempted {
     let ended = run(task, Caller::Check { has_succeeded: command.end == End::Success }).await;
     if ended.end == End::Success {
         count(CHECK, None);
@@ -77,7 +69,7 @@ async fn check(task: &Task, command: &Ended) -> Result<(), Finding> {
     Ok(())
 }
 
-async fn compare(task: &Task, reference: &Reference, ended: &Ended) -> Result<(), Finding> {
+async fn compare(task: &Task, reference: &Reference, ended: &Ended) -> Attempted {
     let now = list(&reference.old);
     apply(OLD_OR_NEW, reference.old_or_new(&now), ended)?;
     let has_met_error = only_fault().is_some_and(|fault| Class::of(&fault) == Class::Error);
@@ -125,7 +117,7 @@ fn remove(paths: &[PathBuf]) {
 }
 
 /// Counts a case of `check`, unless the `ruling` is a finding about the run that has `ended`.
-fn apply(check: &'static str, ruling: Ruling, ended: &Ended) -> Result<(), Finding> {
+fn apply(check: &'static str, ruling: Ruling, ended: &Ended) -> Attempted {
     match ruling {
         Ruling::Holds => count(check, None),
         Ruling::Exempt(reason) => count(check, Some(reason)),
@@ -143,17 +135,22 @@ fn count(check: &str, exemption: Option<&str>) {
     event::observe(|| stated);
 }
 
-fn finding(check: &'static str, sentence: String, ended: &Ended) -> Finding {
-    Finding { check, sentence, error: String::new(), output: ended.output.clone() }
+/// The finding that the run that has `ended` has done the damage of `sentence`.
+fn finding(check: &str, sentence: String, ended: &Ended) -> Box<Finding> {
+    let mut finding = Box::new(Finding::new(sentence));
+    (finding.invariant, finding.output) = (Some(check.to_owned()), ended.output.clone());
+    finding
 }
 
 /// The finding that the run of `what` has not succeeded.
-fn failure(check: &'static str, what: &str, task: &Task, ended: &Ended) -> Finding {
-    let error = shown(last_error(&ended.output).unwrap_or_default().trim());
-    let how = match &ended.end {
-        End::Failure(words) if error.is_empty() => format!("ends with {words}"),
-        End::Failure(_) => format!("fails with `{error}`"),
-        End::Success | End::Late => format!("does not end within {:?}", task.timeout),
+fn failure(check: &str, what: &str, task: &Task, ended: &Ended) -> Box<Finding> {
+    let error = Finding::default().with_output(ended.output.clone()).error.map(|line| shown(&line));
+    let how = match (&ended.end, &error) {
+        (End::Failure(words), None) => format!("ends with {words}"),
+        (End::Failure(_), Some(error)) => format!("fails with `{error}`"),
+        (End::Success | End::Late, _) => format!("does not end within {:?}", task.timeout),
     };
-    Finding { error, ..finding(check, format!("{what} {how}"), ended) }
+    let mut finding = finding(check, format!("{what} {how}"), ended);
+    finding.error = error;
+    finding
 }

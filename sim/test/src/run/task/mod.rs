@@ -21,12 +21,13 @@ use std::time::Duration;
 use starling_guest::internal::{FaultyCall, take_tally};
 use starling_harness::Sim;
 use starling_harness::internal::{Job, is_disturbed};
+use starling_harness::report::Finding;
 use starling_world::disk::{self, Disk};
 use starling_world::time;
 
 use self::files::Files;
 use self::rules::Reference;
-use super::{service, with_output};
+use super::service;
 use crate::file::File;
 use crate::file::runner::{Caller, Runner};
 use crate::file::task::{APP_FOLDER, Task};
@@ -58,8 +59,8 @@ thread_local! {
 #[derive(Clone)]
 struct Ended {
     end: End,
-    /// A paragraph with its last lines.
-    output: String,
+    /// Its last lines.
+    output: Vec<String>,
     faulty: Option<FaultyCall>,
 }
 
@@ -158,7 +159,7 @@ fn obstacle(task: &Task, who: &str, ended: &Ended) -> String {
         let path = crate::file::text::shown(&path.to_string_lossy());
         lines.push(format!("It runs from {path}, which is read-only unless --files names it."));
     }
-    with_output(&lines.join("\n"), &ended.output)
+    Finding::new(lines.join("\n")).with_output(ended.output.clone()).to_string()
 }
 
 /// Runs the command or the check once.
@@ -169,7 +170,7 @@ async fn run(task: &Task, caller: Caller) -> Ended {
         match service::start(&runner, None).await {
             Some(child) => break child,
             None if time::now() < deadline => time::sleep(service::POLL).await,
-            None => return Ended { end: End::Late, output: String::new(), faulty: None },
+            None => return Ended { end: End::Late, output: Vec::new(), faulty: None },
         }
     };
     let end = match time::timeout_at(deadline, child.wait()).await {

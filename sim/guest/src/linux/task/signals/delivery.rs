@@ -104,6 +104,7 @@ fn crash(t: &Thread, signal: i32, address: u64) {
     let is_overflow = stack_pointer(t).abs_diff(address) < 64 << 10;
     let cause = if is_overflow { ": its stack overflows" } else { "" };
     t.process.die(
+        End::Signal(signal),
         &format!("crashes with {} at the address {address:#x}{cause}.", name(signal)),
         &t.place(),
     )

@@ -8,6 +8,7 @@ use super::trail::{LostCopy, Trail};
 use super::{Ack, Machines, clean, row};
 use crate::page::seconds;
 use crate::report::Excerpt;
+use crate::report::ExcerptKind;
 
 /// The most that is shown: losses, files of each, changes of each, and paths in one line.
 const LOSSES_MAX: usize = 3;
@@ -49,7 +50,7 @@ pub(super) fn blamed(trail: &Trail<'_>) -> Vec<Excerpt> {
             changes.extend(file.changes.iter().filter(|(_, change)| has_value(file, change)));
         }
         let lines = history(path, synced_ns, changes, Some(trail.ack));
-        all.push(Excerpt { title: title(machine, loss), lines, is_proof: true });
+        all.push(Excerpt { title: title(machine, loss), lines, kind: ExcerptKind::BlamedLoss });
     }
     all
 }
@@ -65,7 +66,7 @@ pub(super) fn detailed(losses: &[Named<'_>]) -> Vec<Excerpt> {
         }
         let more = files.len().saturating_sub(FILES_MAX);
         lines.extend((more > 0).then(|| format!("other files and folders: {more}")));
-        all.push(Excerpt { title: title(machine, loss), lines, is_proof: false });
+        all.push(Excerpt { title: title(machine, loss), lines, kind: ExcerptKind::History });
     }
     if let Some(last) = all.last_mut().filter(|_| others > 0) {
         last.lines.push(format!("other losses in this run: {others}"));
@@ -134,7 +135,11 @@ fn last_lines(title: &str, mut lines: Vec<String>) -> Option<Excerpt> {
     let earlier = lines.drain(..lines.len().saturating_sub(LOSSES_MAX)).count();
     lines.extend((earlier > 0).then(|| format!("earlier losses: {earlier}")));
     let lines: Vec<String> = lines.iter().map(|line| clean(line)).collect();
-    (!lines.is_empty()).then(|| Excerpt { title: title.to_owned(), lines, is_proof: false })
+    (!lines.is_empty()).then(|| Excerpt {
+        title: title.to_owned(),
+        lines,
+        kind: ExcerptKind::History,
+    })
 }
 
 /// `path`, and then its last sync, its changes and `ack`, in the order of their times.

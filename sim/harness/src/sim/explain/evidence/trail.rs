@@ -8,6 +8,7 @@ use starling_world::disk::{Changed, Loss};
 use starling_world::post_mortem::Remains;
 
 use super::{Ack, Machines, clean, row};
+use crate::report::ExcerptKind;
 use crate::report::{Excerpt, Verdict};
 use crate::run::decode::Detector;
 use crate::sim::describe::check::Outcome;
@@ -170,6 +171,10 @@ impl<'a> Trail<'a> {
             all => format!("in the end it is in {all} files, such as {}", kept.join(" and ")),
         });
         let title = format!("where {} of #{id} was seen last", self.value.text);
-        Excerpt { title, lines: lines.iter().map(|line| clean(line)).collect(), is_proof: false }
+        Excerpt {
+            title,
+            lines: lines.iter().map(|line| clean(line)).collect(),
+            kind: ExcerptKind::History,
+        }
     }
 }

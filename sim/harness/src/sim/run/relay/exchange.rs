@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 
 use super::message::{Message, is_gap, words};
+use crate::program_output::severity;
 use crate::run::decode::names::is_tls;
 use crate::run::http::{Expected, Framing};
-use crate::symptom;
 
 /// A response is delayed if it takes so much longer than usual. No node is down for less.
 const DELAY_NS: u64 = 500_000_000;
@@ -95,7 +95,7 @@ impl Exchange {
     /// GraphQL and JSON-RPC report errors with the status 200.
     fn names_new_trouble(&self, usual: Option<&Self>) -> bool {
         let known = usual.map(|usual| usual.response.words()).unwrap_or_default();
-        self.response.words().difference(&known).any(|word| symptom::severity(word).is_some())
+        self.response.words().difference(&known).any(|word| severity(word).is_some())
     }
 
     /// A body without a length looks whole if its sender dies in the middle.
