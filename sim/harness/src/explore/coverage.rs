@@ -164,7 +164,7 @@ impl Coverage {
             }
         }
         let mut about = "One step of each shape from the run without faults, and below it the \
-                         faults there: ✓ passes, ✗ fails, ? inconclusive, – left out."
+                         faults there."
             .to_owned();
         if self.steps.len() > ROWS_MAX {
             about += &format!(" Only the first {ROWS_MAX} steps are shown.");

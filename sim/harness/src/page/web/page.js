@@ -56,6 +56,19 @@ function evidence() {
     ]));
 }
 
+/** The sign and the meaning of what can come of a fault in `explore`. */
+const OUTCOMES = {
+  passed: ["✓", "the run passes"],
+  failed: ["✗", "the run fails"],
+  alike: ["✗", "not run: it leaves the same state as a fault that fails"],
+  known: ["✗", "the run fails in a way that is listed as known"],
+  inconclusive: ["?", "nothing fails, but the test that met the fault has no verdict"],
+  represented: ["=", "not run: another fault stands for it"],
+  not_begun: ["–", "the fault could not begin"],
+  other_shard: ["–", "not run: it is in another shard"],
+  untried: ["–", "not run: the search stopped before it"],
+};
+
 /** The messages around the failure, as a sequence diagram. */
 function sequence() {
   const { about, lanes, rows } = data.sequence;
@@ -68,10 +81,9 @@ function sequence() {
     role: "img",
     "aria-label": `${lanes[from]} to ${lanes[to]}`,
   });
-  const signs = { passed: "✓", failed: "✗", known: "✗", alike: "✗", inconclusive: "?" };
   const mark = ({ label, sentence, outcome }) => make("span",
-    { class: outcome, title: `${sentence} (${outcome.replace("_", " ")})` },
-    `${signs[outcome] ?? "–"} ${label}`);
+    { class: outcome, title: `${sentence} (${OUTCOMES[outcome][1]})` },
+    `${OUTCOMES[outcome][0]} ${label}`);
   const row = ({ at_ns: at, lanes: ends, flow, text, fate, tone, marks }) => make("li",
     { class: `${tone} ${ends ? "" : "note"} ${fate ? "late" : ""}`, tabindex: 0 },
     make("span", { class: "soft when" }, seconds(at / 1000)),
@@ -81,10 +93,24 @@ function sequence() {
   return make("section", {},
     make("h2", {}, data.diagram ? "Messages" : "Steps"),
     make("p", { class: "soft" }, `${about} A connection keeps its color. Click on a long text.`),
+    legendOfMarks(rows.flatMap(one => one.marks)),
     make("ol", { class: "sequence", style: `--lanes:${lanes.length}` },
       make("li", { class: "names" }, make("span"),
         make("span", {}, ...lanes.map(name => make("b", {}, name)))),
       ...rows.map(row)));
+}
+
+/** Says what the signs and the labels of `marks` mean. */
+function legendOfMarks(marks) {
+  if (marks.length === 0) return null;
+  const entry = (name, look, meaning) => [make("dt", { class: look }, name), make("dd", {}, meaning)];
+  const signs = Object.entries(OUTCOMES)
+    .filter(([outcome]) => marks.some(mark => mark.outcome === outcome))
+    .flatMap(([outcome, [sign, meaning]]) => entry(sign, outcome, meaning));
+  const labels = [...new Set(marks.map(mark => mark.label))].flatMap(label =>
+    entry(label, "", `such as: ${marks.find(mark => mark.label === label).sentence}`));
+  return make("details", { class: "legend", open: "" }, make("summary", {}, "Legend"),
+    make("dl", { class: "marks" }, ...signs, ...labels));
 }
 
 /** The faults that are listed at once. */
