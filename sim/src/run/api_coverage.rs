@@ -17,9 +17,9 @@ use starling_world::{machine, time};
 use tokio::sync::oneshot;
 
 use super::cluster::Cluster;
-use super::encryption::client;
-use super::node::Starling;
-use super::processes::Processes;
+use super::cluster::encryption::client;
+use super::cluster::node::Starling;
+use super::cluster::processes::Processes;
 use super::{Keeping, lock, run_scenario};
 use crate::machine::NodeNo;
 use crate::plan::{Action, Level, Scenario};

@@ -1,5 +1,15 @@
 //! Starling's cluster: the machines of the harness, those of operators, and a look into each node.
 
+pub(super) mod credentials;
+pub(super) mod encryption;
+pub(super) mod faults;
+pub(super) mod founding;
+pub(super) mod mixed;
+pub(super) mod neighbor;
+pub(super) mod node;
+pub(super) mod nodes;
+pub(super) mod processes;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Deref;
@@ -16,11 +26,11 @@ use crate::history::{Disturbance, Effect, HintsLeft, Sample, View};
 use crate::machine::NodeNo;
 use crate::plan::Scenario;
 
-use super::founding::Founding;
-use super::nodes::{Question, Site, Trees};
-use super::processes::Processes;
-use super::used_keys::UsedKeys;
+use super::clients::used_keys::UsedKeys;
 use super::{budget, lock};
+use founding::Founding;
+use nodes::{Question, Site, Trees};
+use processes::Processes;
 
 /// The port on which nodes listen for clients.
 pub(crate) const HTTP_PORT: u16 = 7000;

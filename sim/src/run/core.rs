@@ -34,7 +34,7 @@ use tokio::sync::oneshot;
 use self::goal::Goal;
 use super::budget;
 use super::cluster::Cluster;
-use super::nodes::Question;
+use super::cluster::nodes::Question;
 use crate::events::world;
 use crate::history::Ring;
 use crate::machine::NodeNo;

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use starling_world::{machine, task, trace};
 
+use super::clients::probes;
+use super::cluster::neighbor;
 use super::cluster::{Cluster, add_machine};
-use super::{inspections, neighbor, probes, stops};
+use super::operator::{inspections, stops};
 use crate::events;
 use crate::plan::Plan;
 

@@ -18,13 +18,13 @@ use crate::machine::NodeNo;
 use crate::plan::{Plan, Scenario};
 
 use super::budget;
-use super::client::Session;
+use super::clients::client::Session;
 use super::cluster::Cluster;
+use super::cluster::nodes::Abilities;
 use super::collection::Deadline;
 use super::core::sleep_until;
-use super::nodes::Abilities;
-use super::recorder::Recorder;
-use super::ring::Changes;
+use super::evidence::recorder::Recorder;
+use super::operator::ring::Changes;
 
 /// What a healed cluster shows. A part is empty if the run did not get to it.
 #[derive(Debug, Default)]

@@ -16,56 +16,32 @@
 //! total_ms: the oracle
 //! ```
 //!
+//! | module | its job |
+//! |---|---|
+//! | `cluster` | the machines, the processes of nodes, and the faults that only the store has |
+//! | `clients` | all that sends requests for keys |
+//! | `operator` | ring changes, recoveries, and questions about the status |
+//! | `evidence` | what is recorded for the oracle |
+//! | `workload` | calls those in each phase above, with `core` and `heal` for the last ones |
+//!
 //! All of it runs inside the simulated world, on one thread. The locks are here because futures
 //! must be `Send`. None is held across an await.
 
 pub use super::deprecated::in_run::*;
 
-mod activities;
-mod answer;
 #[cfg(test)]
 mod api_coverage;
-mod buckets;
 mod budget;
-mod claims;
-mod client;
+mod clients;
 pub(crate) mod cluster;
 mod collection;
 mod core;
-mod credentials;
-mod crowd;
-mod encryption;
-mod exits;
+mod evidence;
 mod extras;
-mod faults;
-mod film;
-mod findings;
-mod founding;
 mod heal;
-mod inspections;
-mod many;
-mod mixed;
-mod neighbor;
-mod node;
-mod nodes;
-mod observe;
 mod operator;
-mod outsiders;
-mod pipeline;
-mod policies;
-mod probes;
-mod processes;
-mod recorder;
-mod registers;
-mod removals;
-mod rest;
-mod ring;
-mod samples;
-mod steps;
-mod stops;
 #[cfg(test)]
 mod tests;
-mod used_keys;
 mod workload;
 
 use std::collections::BTreeMap;
@@ -90,14 +66,15 @@ use crate::page::Record;
 use crate::plan::{FaultKind, Plan, Scenario};
 use crate::report::Measured;
 
-use claims::Claims;
-use findings::Findings;
-pub use mixed::Boot;
-use mixed::Mixed;
-use node::Starling;
-use nodes::Nodes;
-use processes::Processes;
-use steps::Steps;
+pub use cluster::mixed::Boot;
+use cluster::mixed::Mixed;
+use cluster::node::Starling;
+use cluster::nodes::Nodes;
+use cluster::processes::Processes;
+use evidence::claims::Claims;
+use evidence::findings::Findings;
+use evidence::steps::Steps;
+use evidence::{activities, film, observe, removals, samples};
 use workload::Workload;
 
 /// Configuration of a simulated node, with the defaults of production. Its clients need no access

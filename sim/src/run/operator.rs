@@ -1,5 +1,9 @@
 //! What an operator does, from another machine or on a node's machine while the node is down.
 
+pub(super) mod inspections;
+pub(super) mod ring;
+pub(super) mod stops;
+
 use std::path::Path;
 use std::time::Duration;
 
@@ -16,10 +20,10 @@ use tokio::sync::oneshot;
 
 use super::budget;
 use super::cluster::Cluster;
-use super::encryption::client;
-use super::faults::{snapshot_folder, snapshot_name};
-use super::node;
-use super::nodes::Question;
+use super::cluster::encryption::client;
+use super::cluster::faults::{snapshot_folder, snapshot_name};
+use super::cluster::node;
+use super::cluster::nodes::Question;
 use crate::machine::NodeNo;
 
 /// A snapshot that was opened.

@@ -26,8 +26,8 @@ use crate::machine::NodeNo;
 use crate::plan::{self, Action, Context, Level, Plan, Settings};
 use crate::report::{Report, Verdict};
 
+use super::cluster::nodes::{Abilities, Gauge, Nodes, Question, Site};
 use super::cluster::{HTTP_PORT, address};
-use super::nodes::{Abilities, Gauge, Nodes, Question, Site};
 use super::{Keeping, lock, run_nodes};
 
 /// What is wrong with the store.

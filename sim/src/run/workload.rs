@@ -6,18 +6,17 @@ use futures_util::future;
 use starling_harness::run::{self, BoxFuture, OwnFaults};
 use tokio::sync::mpsc;
 
+use super::clients::{buckets, client, crowd, outsiders, policies, registers};
 use super::cluster::Cluster;
-use super::faults::Faults;
+use super::cluster::faults::Faults;
+use super::cluster::nodes::Abilities;
+use super::cluster::processes::Processes;
+use super::evidence::recorder::Recorder;
+use super::evidence::removals::RingFiles;
+use super::evidence::{film, rest};
 use super::heal::{self, Healed};
-use super::nodes::Abilities;
-use super::processes::Processes;
-use super::recorder::Recorder;
-use super::removals::RingFiles;
-use super::ring::Changes;
-use super::{
-    Driven, buckets, budget, client, core, crowd, extras, film, outsiders, policies, registers,
-    rest,
-};
+use super::operator::ring::Changes;
+use super::{Driven, budget, core, extras};
 use crate::events;
 use crate::history::{Evidence, Ring, Rings};
 use crate::machine::ClientNo;

@@ -5,7 +5,7 @@ use super::{are_near, begin, goes_on};
 use crate::history::{Health, HintsLeft};
 use crate::machine::NodeNo;
 use crate::observed::core::{Awaited, Missed, Wait};
-use crate::run::exits::Process;
+use crate::run::evidence::exits::Process;
 
 /// A state of some nodes.
 pub(super) enum Goal {

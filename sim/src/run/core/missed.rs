@@ -13,7 +13,7 @@ use crate::machine::NodeNo;
 use crate::observed::core::{Missed, Wait};
 use crate::run::budget;
 use crate::run::cluster::Cluster;
-use crate::run::exits::Process;
+use crate::run::evidence::exits::Process;
 
 /// The keys among which those with a replica outside are sought, and the most that are written.
 const CANDIDATES: usize = 48;

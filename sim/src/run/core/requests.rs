@@ -8,9 +8,6 @@ use starling::client::Request;
 use starling_world::time;
 
 use super::super::cluster::{Cluster, add_machine};
-use super::super::encryption::{Caller, client};
-use super::super::ring::Refusal;
-use super::super::{budget, registers};
 use super::{
     BUCKET, among, any_unverified, are_near, begin, common_ring, exempt, goes_on,
     lacks_a_datacenter,
@@ -18,6 +15,10 @@ use super::{
 use crate::machine::NodeNo;
 use crate::observed::contract::GRACE_NS;
 use crate::observed::core::{Awaited, Missed, Wait};
+use crate::run::budget;
+use crate::run::clients::registers;
+use crate::run::cluster::encryption::{Caller, client};
+use crate::run::operator::ring::Refusal;
 
 /// The number of the client's machine.
 const MACHINE: u32 = 3;

@@ -1,0 +1,512 @@
+//! Runs Starling's own node on a machine of the run.
+
+use std::collections::BTreeSet;
+use std::future::Future;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::sync::atomic::Ordering;
+
+use starling::config::{
+    Access, Advertise, AntiEntropy, Bucket, Config, Conflicts, Detector, Gossip, Hints, Limits,
+    Member, Replication, Ring, Storage, Sync, Timeouts,
+};
+use starling::domain;
+use starling::domain::causality::CausalContext;
+use starling::domain::key::Key;
+use starling::domain::membership;
+use starling::domain::object::Content;
+use starling::domain::quorum;
+use starling::node::Node;
+use starling::service::replica::Intent;
+use starling::storage::Engine;
+use starling_world::{signal, time};
+use tokio::sync::mpsc;
+
+use crate::history::{self, Health, Listed, View};
+use crate::machine::NodeNo;
+use crate::observed::operator::Placement;
+use crate::plan::extras::Names;
+use crate::plan::{self, EngineSettings, Level, Plan, Settings};
+
+use super::credentials;
+use super::encryption;
+use super::neighbor;
+use super::nodes::{Abilities, Nodes, Question, Site, Trees};
+use super::{HTTP_PORT, RPC_PORT, address};
+use crate::run::budget;
+use crate::run::clients::registers;
+use crate::run::default_config;
+use crate::run::evidence::exits::Exit;
+use crate::run::evidence::film;
+use crate::run::evidence::samples;
+
+/// The name of the cluster.
+pub(crate) const CLUSTER: &str = "sim";
+
+/// How the last words begin if a process has never served.
+const CANNOT_START: &str = "it cannot start";
+
+/// Starling's own node.
+pub(crate) struct Starling;
+
+impl Nodes for Starling {
+    fn boot(&self, site: Site) -> Pin<Box<dyn Future<Output = String> + Send>> {
+        Box::pin(async move {
+            let config = match prepare(&site).await {
+                Ok(config) => config,
+                Err(why) => return why,
+            };
+            let node = match Node::start_with_id(config, neighbor::configured_id(&site.plan)).await
+            {
+                Ok(node) => node,
+                Err(error) => {
+                    return Exit::of_start(&error).with(format!("{CANNOT_START}: {error}"));
+                }
+            };
+            let why = serve(&node, site.questions).await;
+            node.stop().await;
+            why
+        })
+    }
+
+    fn abilities(&self) -> Abilities {
+        Abilities { gossips: true, hints: true, heals: true, changes_ring: true, tells_steps: true }
+    }
+}
+
+/// The configuration of a node's process. Writes its secret to the disk, if there is one.
+pub(crate) async fn prepare(site: &Site) -> Result<Config, String> {
+    let mut config = config(&site.plan, site.node);
+    if let Some(names) = site.plan.extras.names {
+        use_names(&mut config, &site.plan, names);
+    }
+    if let Some(ip) = site.elsewhere {
+        config.http = SocketAddr::new(ip, HTTP_PORT).to_string();
+        config.rpc = SocketAddr::new(ip, RPC_PORT).to_string();
+        config.advertise = Advertise { rpc: config.rpc.clone(), http: config.http.clone() };
+    }
+    let extras = &site.plan.extras;
+    if let Some(bytes) = extras.first_memtable_bytes.filter(|_| site.is_first) {
+        config.storage.memtable_bytes = bytes;
+    }
+    if extras.access.is_some() {
+        config.security.access = Access::Required;
+    }
+    config.linearizable_buckets.extend(extras.registers.map(|_| registers::BUCKET.to_owned()));
+    if extras.autojoining(&site.plan).contains(&site.node) {
+        config.autojoin_s = extras.autojoin_s.unwrap_or(0);
+    }
+    if site.plan.settings.tls {
+        let written = match extras.access.filter(|access| access.has_edits()) {
+            Some(access) => credentials::maintain_secret_file(access, site.node).await,
+            None => encryption::write_secret().await,
+        };
+        written.map_err(|error| Exit::CannotStart.with(format!("{CANNOT_START}: {error}")))?;
+    }
+    Ok(config)
+}
+
+/// Puts names in place of the rpc addresses.
+fn use_names(config: &mut Config, plan: &Plan, names: Names) {
+    let listed = config.members.iter_mut().map(|member| &mut member.rpc);
+    for text in listed.chain(&mut config.seeds).chain([&mut config.advertise.rpc]) {
+        if let Some(node) = plan.node_numbers().into_iter().find(|n| at(*n, RPC_PORT) == *text) {
+            *text = format!("{node}:{RPC_PORT}");
+        }
+    }
+    if names.advertise_address {
+        let ip = starling_world::net::names::own_address();
+        config.advertise.rpc = SocketAddr::new(ip, RPC_PORT).to_string();
+    }
+    (config.http, config.rpc) = (format!("0.0.0.0:{HTTP_PORT}"), format!("0.0.0.0:{RPC_PORT}"));
+}
+
+/// Lets the node serve and answers questions of the harness, until the node is asked to stop or
+/// must stop. Returns the reason.
+async fn serve(node: &Node, mut questions: mpsc::UnboundedReceiver<Question>) -> String {
+    let mut stop = std::pin::pin!(signal::shutdown());
+    let mut lost = std::pin::pin!(node.must_stop());
+    loop {
+        tokio::select! {
+            biased;
+            // Signals cannot fail in the simulated world.
+            _ = &mut stop => return Exit::AskedToStop.with("it was asked to stop".to_owned()),
+            lost = &mut lost => return Exit::of_stop(&lost).with(lost.to_string()),
+            Some(question) = questions.recv() => answer(node, question).await,
+        }
+    }
+}
+
+/// The configuration of one node of the plan. Settings that the plan leaves out are as in
+/// production.
+///
+/// Each part is built in one expression, so that no setting is written twice. A test shows that
+/// every setting reaches the node.
+pub(crate) fn config(plan: &Plan, node: NodeNo) -> Config {
+    let is_spare = |node: &NodeNo| plan.nodes[node.index()].spare;
+    let listed = plan.node_numbers().into_iter().filter(|node| !is_spare(node));
+    let base = match &plan.founding {
+        // It knows some addresses, and gets the ring from there.
+        _ if is_spare(&node) => finding(plan, &plan.owners(), node),
+        Some(founding) => Config {
+            founders: plan.owners().iter().map(NodeNo::to_string).collect(),
+            ..finding(plan, &founding.seeds, node)
+        },
+        None => default_config(CLUSTER, node, listed.map(|n| member(plan, n)).collect()),
+    };
+    let settings = &plan.settings;
+    let last_write = settings.last_write.iter().cloned();
+    Config {
+        data: "/data".into(),
+        secret_file: if settings.tls { encryption::SECRET_FILE.into() } else { PathBuf::new() },
+        ring: Ring { partitions: settings.partitions, vnodes: settings.vnodes },
+        replication: Replication {
+            n: settings.replicas as u8,
+            r: quorum(settings.read_quorum),
+            w: quorum(settings.write_quorum),
+        },
+        gossip: Gossip {
+            interval_ms: settings.gossip_interval_ms.unwrap_or(base.gossip.interval_ms),
+            detector: match settings.detector {
+                Some(plan::Detector::Phi) => Detector::Phi,
+                Some(plan::Detector::Count) => Detector::Count,
+                None => base.gossip.detector,
+            },
+            ..base.gossip
+        },
+        timeouts: Timeouts {
+            request_ms: settings.request_timeout_ms,
+            request_max_ms: budget::request_max_ms(plan),
+            idle_ms: settings.http_idle_ms.unwrap_or(base.timeouts.idle_ms),
+            ..base.timeouts
+        },
+        limits: limits(settings, base.limits),
+        storage: storage(settings, base.storage),
+        hints: Hints {
+            bytes_max: settings.hint_bytes_max.unwrap_or(base.hints.bytes_max),
+            age_s: settings.hint_age_s.unwrap_or(base.hints.age_s),
+        },
+        anti_entropy: AntiEntropy {
+            period_ms: settings.anti_entropy_ms.unwrap_or(base.anti_entropy.period_ms),
+            ..base.anti_entropy
+        },
+        buckets: last_write.map(|name| (name, Bucket { conflicts: Conflicts::Lww })).collect(),
+        ..base
+    }
+}
+
+fn limits(settings: &Settings, base: Limits) -> Limits {
+    let siblings = settings.siblings_max as usize;
+    let usual = (base.vector_actors, base.vector_age_s);
+    let (vector_actors, vector_age_s) = settings.pruning.unwrap_or(usual);
+    Limits {
+        pair_bytes: settings.pair_bytes_max as usize,
+        object_bytes: or(settings.object_bytes_max, base.object_bytes),
+        siblings,
+        siblings_warn: siblings.div_ceil(2).max(2),
+        vector_actors,
+        vector_age_s,
+        // Clocks may be wrong by more than a day, and no write may fail because of that.
+        lww_skew_ms: 31_536_000_000,
+        requests_in_flight: or(settings.requests_in_flight_max, base.requests_in_flight),
+        peer_queue_bytes: or(settings.peer_queue_bytes, base.peer_queue_bytes),
+        peer_requests: or(settings.peer_requests_max, base.peer_requests),
+        ..base
+    }
+}
+
+fn storage(settings: &Settings, base: Storage) -> Storage {
+    let usual = EngineSettings {
+        memtable_bytes: base.memtable_bytes,
+        table_bytes: base.table_bytes,
+        block_bytes: base.block_bytes,
+        cache_bytes: base.cache_bytes,
+    };
+    let engine = settings.engine.unwrap_or(usual);
+    Storage {
+        sync: if settings.sync_always { Sync::Always } else { Sync::Interval },
+        segment_bytes: settings.segment_bytes,
+        memtable_bytes: engine.memtable_bytes,
+        table_bytes: engine.table_bytes,
+        block_bytes: engine.block_bytes,
+        cache_bytes: engine.cache_bytes,
+        // Enough for a start on a simulated disk, which is kept in memory.
+        reserve_bytes: 512 << 10,
+        ..base
+    }
+}
+
+/// A limit from the plan, or the default.
+fn or(planned: Option<impl Into<u64>>, default: usize) -> usize {
+    planned.map_or(default, |limit| limit.into() as usize)
+}
+
+/// The configuration of a node that finds the others at the addresses of a few seeds.
+fn finding(plan: &Plan, seeds: &[NodeNo], node: NodeNo) -> Config {
+    let mut config = default_config(CLUSTER, node, Vec::new());
+    let own = member(plan, node);
+    (config.http, config.rpc) = (own.http.clone(), own.rpc.clone());
+    config.advertise = Advertise { rpc: own.rpc, http: own.http };
+    (config.zone, config.vnodes) = (own.zone, own.vnodes);
+    config.datacenter = own.datacenter;
+    config.seeds = seeds.iter().map(|seed| at(*seed, RPC_PORT)).collect();
+    config
+}
+
+fn at(node: NodeNo, port: u16) -> String {
+    SocketAddr::new(address(node), port).to_string()
+}
+
+fn member(plan: &Plan, node: NodeNo) -> Member {
+    let mut member = Member::new(&node.to_string(), at(node, RPC_PORT), at(node, HTTP_PORT));
+    let planned = &plan.nodes[node.index()];
+    member.zone = format!("z{}", planned.zone);
+    member.datacenter = format!("d{}", planned.datacenter);
+    member.vnodes = if planned.proxy { 0 } else { plan.settings.vnodes };
+    member
+}
+
+const fn quorum(level: Level) -> quorum::Level {
+    match level {
+        Level::One => quorum::Level::One,
+        Level::Quorum => quorum::Level::Quorum,
+        Level::All => quorum::Level::All,
+        Level::Each => quorum::Level::Each,
+        Level::Count(count) => quorum::Level::Count(count as u8),
+    }
+}
+
+/// Answers one question of the harness, without using the node's services.
+async fn answer(node: &Node, question: Question) {
+    // An error says that the harness no longer waits.
+    match question {
+        Question::Homes(keys, answer) => {
+            let view = node.view();
+            let homes = |name: &String| {
+                let homes = view.homes(view.partition_of(&key(name)));
+                homes.iter().map(|home| node_no(view.name(home.node))).collect()
+            };
+            answer.send(keys.iter().map(homes).collect()).ok();
+        }
+        Question::View(answer) => {
+            answer.send(view(node)).ok();
+        }
+        Question::Ring { known, keys, answer } => {
+            let view = node.view();
+            let is_newer = view.ring().number().word() > known;
+            answer.send(is_newer.then(|| ring(view.ring(), &keys))).ok();
+        }
+        Question::Owners(answer) => {
+            let placed = |member: &domain::ring::Member| {
+                let zone = member.zone.trim_start_matches('z').parse().unwrap_or(0);
+                (node_no(&member.name), Placement { vnodes: member.vnodes, zone })
+            };
+            let view = node.view();
+            let owners = view.ring().members().iter().filter(|member| member.vnodes > 0);
+            let voters = view.ring().record().voters.iter();
+            let voters = voters.map(|voter| node_no(view.name(voter.node)));
+            answer.send((owners.map(placed).collect(), voters.collect())).ok();
+        }
+        Question::HintsLeft(answer) => {
+            answer.send(hints_left(node)).ok();
+        }
+        Question::InFlight(answer) => {
+            answer.send(node.work_in_flight()).ok();
+        }
+        Question::Gauges(answer) => {
+            film::add(node);
+            answer.send(samples::gauges(node)).ok();
+        }
+        Question::Plant(name, owner, answer) => {
+            plant(node, &key(&name), owner).await;
+            answer.send(()).ok();
+        }
+        Question::LiftHintLimit => node.storage().hint_limit().store(u64::MAX, Ordering::Relaxed),
+        Question::Id(answer) => {
+            answer.send(node.storage().identity().node).ok();
+        }
+        Question::UnverifiedRanges(answer) => {
+            answer.send(!node.app().anti_entropy.unverified().is_empty()).ok();
+        }
+        Question::Trees(answer) => {
+            answer.send(trees(node).await).ok();
+        }
+        Question::Synced(within, answer) => {
+            let synced = time::timeout(within, node.storage().synced()).await;
+            answer.send(matches!(synced, Ok(Ok(())))).ok();
+        }
+        Question::Copies(keys, answer) => {
+            answer.send(copies(&node.storage(), &keys).await).ok();
+        }
+    }
+}
+
+/// Stores a write without replicating it. One that is refused leaves nothing to wait for.
+async fn plant(node: &Node, key: &Key, owner: Option<NodeNo>) {
+    let (seen, content) = (CausalContext::new(), Content::Value("0".into()));
+    let intent = Intent { seen, newest_ms: 0, content, expires_at_ms: None };
+    let minted = match owner {
+        Some(owner) => node.app().replica.write_hinted(key, &intent, &owner.to_string()).await,
+        None => node.app().replica.write(key, &intent).await,
+    };
+    if let Ok(minted) = minted {
+        minted.ticket.durable().await.ok();
+    }
+}
+
+/// The number of hints for each owner. It reads the hints themselves, since the engine's counts
+/// are also what the node delivers by.
+fn hints_left(node: &Node) -> Vec<(NodeNo, u64)> {
+    let (engine, view) = (node.storage(), node.view());
+    let mut names: BTreeSet<String> =
+        engine.hint_owners().iter().map(|row| row.owner.to_string()).collect();
+    for member in view.ring().members() {
+        names.extend([member.name.clone(), format!("@{}", member.datacenter)]);
+    }
+    let mut rows = Vec::new();
+    for name in names {
+        let (mut count, mut page) = (0, engine.hints_of(&name, None, usize::MAX));
+        while let Some(last) = page.last() {
+            count += page.len() as u64;
+            page = engine.hints_of(&name, Some(&last.key), usize::MAX);
+        }
+        rows.extend((count > 0).then(|| (owner(node, &name), count)));
+    }
+    rows
+}
+
+/// The node that hints are for. Those for a whole datacenter are for the first node there.
+fn owner(node: &Node, owner: &str) -> NodeNo {
+    let view = node.view();
+    let Some(datacenter) = owner.strip_prefix('@') else { return node_no(owner) };
+    let first = view.ring().members().iter().find(|member| member.datacenter == datacenter);
+    node_no(first.map_or("n1", |member| &member.name))
+}
+
+/// What a ring says of `keys`.
+fn ring(ring: &domain::ring::Ring, keys: &[String]) -> history::Ring {
+    let holders = |name: &String| {
+        let partition = ring.partition_of(key(name).token());
+        let of_home = |home: &domain::ring::Home| {
+            let nodes = ring.candidates(partition, home.replica).into_iter();
+            nodes.map(|node| node_no(&ring.member(node).name)).collect()
+        };
+        // The order in which nodes are asked changes. The replicas stay the same.
+        let mut homes = ring.homes(partition).to_vec();
+        homes.sort_unstable_by_key(|home| home.replica);
+        homes.iter().map(of_home).collect()
+    };
+    history::Ring {
+        number: ring.number().word(),
+        is_closed: ring.record().is_closed(),
+        owners: ring.record().owners().map(node_no).collect(),
+        holders: keys.iter().map(holders).collect(),
+    }
+}
+
+/// What the node lists of the cluster.
+fn view(node: &Node) -> View {
+    let listed = |view: membership::View| Listed {
+        name: view.info.name.to_string(),
+        health: match view.health {
+            membership::Health::Unknown => Health::Unknown,
+            membership::Health::Up => Health::Up,
+            membership::Health::Suspect => Health::Suspect,
+            membership::Health::Unreachable => Health::Unreachable,
+            membership::Health::Down => Health::Down,
+            membership::Health::Stopped => Health::Stopped,
+        },
+        incarnation: view.incarnation,
+    };
+    let members = node.app().gossip.members().into_iter().map(listed).collect();
+    let own = node_no(&node.app().config.node);
+    View { node: own, members, ring: node.view().ring().digest() }
+}
+
+/// Compares each tree with a scan.
+async fn trees(node: &Node) -> Trees {
+    let (engine, partitions) = (node.storage(), node.app().replica.partitions());
+    let mut found = Trees::default();
+    for partition in partitions.all_held() {
+        match partitions.is_right(&engine, partition).await {
+            Ok(Some(true)) => {}
+            Ok(Some(false)) => found.wrong.push(partition),
+            // What cannot be read now is read later.
+            Ok(None) | Err(_) => found.unready += 1,
+        }
+    }
+    found
+}
+
+/// What `engine` holds for each of `keys`, encoded.
+pub(crate) async fn copies(engine: &Engine, keys: &[String]) -> Vec<Option<Vec<u8>>> {
+    let mut copies = Vec::with_capacity(keys.len());
+    for name in keys {
+        copies.push(copy(engine, &key(name)).await);
+    }
+    copies
+}
+
+async fn copy(engine: &Engine, key: &Key) -> Option<Vec<u8>> {
+    let object = engine.local_copy(key).await.ok()?.into_unchecked()?;
+    let mut bytes = Vec::new();
+    object.encode(&mut bytes);
+    Some(bytes)
+}
+
+fn key(name: &str) -> Key {
+    let (bucket, name) = name.split_once('/').expect("a plan's keys hold a slash");
+    Key::new(bucket, name).expect("a plan's keys are valid")
+}
+
+pub(crate) fn node_no(name: &str) -> NodeNo {
+    NodeNo::try_from(name.to_owned()).expect("members are named like the plan's nodes")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Gives every setting of a plan a value that no default has, and shows where it ends up in the
+    /// node. A new setting does not compile here until it has a value.
+    #[test]
+    fn each_setting_of_a_plan_reaches_the_node() {
+        let mut plan = plan::draw(1);
+        plan.founding = None;
+        plan.nodes = [1, 2, 3].map(|zone| plan::NodePlan { zone, ..plan.nodes[0] }).into();
+        plan.settings = Settings {
+            tls: true,
+            replicas: 2,
+            read_quorum: Level::One,
+            write_quorum: Level::All,
+            partitions: 32,
+            vnodes: 19,
+            sync_always: false,
+            request_timeout_ms: 1_234,
+            segment_bytes: 77_001,
+            engine: Some(EngineSettings {
+                memtable_bytes: 5_001,
+                table_bytes: 5_002,
+                block_bytes: 503,
+                cache_bytes: 5_004,
+            }),
+            pair_bytes_max: 3_001,
+            object_bytes_max: Some(7_001),
+            siblings_max: 7,
+            pruning: Some((3, 11)),
+            last_write: vec!["last".to_owned()],
+            requests_in_flight_max: Some(21),
+            gossip_interval_ms: Some(333),
+            detector: Some(plan::Detector::Count),
+            hint_age_s: Some(77),
+            anti_entropy_ms: Some(4_321),
+            hint_bytes_max: Some(9_001),
+            peer_requests_max: Some(23),
+            peer_queue_bytes: Some(9_002),
+            http_idle_ms: Some(8_001),
+        };
+        let config = config(&plan, NodeNo(1));
+        insta::assert_debug_snapshot!("node_settings", config);
+    }
+}

@@ -1,0 +1,77 @@
+//! Starts the processes of Starling's nodes for the harness, each with a channel for questions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+
+use starling::client::Request;
+use starling_harness::run::{BoxFuture, Probe, Servers, address};
+use starling_world::time::Instant;
+use tokio::sync::mpsc;
+
+use super::HTTP_PORT;
+use super::encryption;
+use super::nodes::{Nodes, Question, Site};
+use crate::machine::NodeNo;
+use crate::plan::Scenario;
+use crate::run::lock;
+
+/// The processes of the nodes of one run.
+pub(crate) struct Processes {
+    pub(crate) plan: Arc<Scenario>,
+    pub(crate) nodes: Arc<dyn Nodes>,
+    /// The nodes that have had a process.
+    started: Mutex<BTreeSet<NodeNo>>,
+    /// Where each running process takes questions.
+    questions: Mutex<BTreeMap<NodeNo, mpsc::UnboundedSender<Question>>>,
+}
+
+impl Processes {
+    pub(crate) fn new(plan: Arc<Scenario>, nodes: Arc<dyn Nodes>) -> Arc<Self> {
+        Arc::new(Self { plan, nodes, questions: Mutex::default(), started: Mutex::default() })
+    }
+
+    /// Sends `question` to the process of `node`. False: none runs.
+    pub(crate) fn send(&self, node: NodeNo, question: Question) -> bool {
+        lock(&self.questions).get(&node).is_some_and(|process| process.send(question).is_ok())
+    }
+}
+
+impl Servers for Processes {
+    fn process(&self, node: NodeNo) -> BoxFuture<'static, String> {
+        let (sender, questions) = mpsc::unbounded_channel();
+        lock(&self.questions).insert(node, sender);
+        let site = Site {
+            is_first: lock(&self.started).insert(node),
+            plan: Arc::clone(&self.plan),
+            node,
+            elsewhere: None,
+            questions,
+        };
+        let nodes = Arc::clone(&self.nodes);
+        Box::pin(async move { nodes.boot(site).await })
+    }
+
+    fn down(&self, node: NodeNo) {
+        lock(&self.questions).remove(&node);
+    }
+
+    fn probe(&self, node: NodeNo) -> Box<dyn Probe> {
+        Box::new(Health(encryption::client(&self.plan, SocketAddr::new(address(node), HTTP_PORT))))
+    }
+}
+
+/// Requests `/health/ready`.
+struct Health(encryption::Caller);
+
+impl Probe for Health {
+    fn check(&mut self, deadline: Instant) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            match self.0.send(Request::get("/health/ready"), deadline).await {
+                Ok(response) if response.status == 200 => Ok(()),
+                Ok(response) => Err(String::from_utf8_lossy(&response.body).into_owned()),
+                Err(error) => Err(error.to_string()),
+            }
+        })
+    }
+}

@@ -1,0 +1,184 @@
+//! Evidence that a process of a node may end, for a reason that the manual names.
+//!
+//! It comes from the events of that one process. So it excuses no other node, and no later process.
+
+use std::collections::BTreeMap;
+
+use starling::node::{MustStop, StartError};
+use starling::storage::OpenError;
+use starling_world::process::{MachineId, ProcessId};
+use starling_world::{machine, trace};
+
+use super::claims;
+use crate::events::{ProcessEnding, Words, match_event, node, world};
+use crate::history::Health;
+use crate::machine::NodeNo;
+use crate::plan::Plan;
+
+/// The 5 s for which a start waits for its own name, by the fastest clock.
+const NAME_AWAITED_NS: u64 = 4_500_000_000;
+/// The 35 s after which a lookup times out, by the same clock.
+const LOOKUP_TIMEOUT_NS: u64 = 31_500_000_000;
+
+/// Why a process ends by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Exit {
+    AskedToStop,
+    /// Another live process has its name.
+    NameTaken,
+    GivenUp,
+    /// It refuses its directory, and names a file.
+    Damaged,
+    /// It has no address to listen at, or to advertise.
+    NoAddress,
+    /// Its start fails for another reason.
+    CannotStart,
+}
+
+impl Exit {
+    pub(crate) fn of_start(error: &StartError) -> Self {
+        if let StartError::Storage { source, .. } = error
+            && matches!(source, OpenError::Damaged { .. } | OpenError::Version { .. })
+        {
+            Self::Damaged
+        } else if matches!(error, StartError::NameTaken { .. }) {
+            Self::NameTaken
+        } else if matches!(error, StartError::Listen { .. }) {
+            Self::NoAddress
+        } else {
+            Self::CannotStart
+        }
+    }
+
+    pub(crate) fn of_stop(reason: &MustStop) -> Self {
+        match reason {
+            MustStop::NameLost { .. } => Self::NameTaken,
+            MustStop::GivenUp { .. } => Self::GivenUp,
+        }
+    }
+
+    /// Records this for the calling process, and returns its last `words`.
+    pub(crate) fn with(self, words: String) -> String {
+        trace::add(ProcessEnding { why: self as u64 }.pack());
+        words
+    }
+}
+
+/// One process of a node.
+#[derive(Clone, Copy)]
+pub(crate) struct Process(ProcessId);
+
+impl Process {
+    /// The process that runs on `machine`, or else the one that ran last.
+    pub(crate) fn latest(machine: MachineId) -> Self {
+        Self(ProcessId { machine, epoch: machine::epoch(machine) })
+    }
+
+    /// True if it has ended, or is about to, for this reason.
+    pub(crate) fn ended(self, why: Exit) -> bool {
+        let ending = ProcessEnding { why: why as u64 }.pack();
+        trace::events_of(self.0, ending.name).iter().any(|event| event.packed() == ending)
+    }
+
+    /// What it takes each other node for now.
+    pub(crate) fn beliefs(self, plan: &Plan) -> BTreeMap<NodeNo, Health> {
+        let kinds = [
+            node::MemberUp::NAME,
+            node::MemberSuspect::NAME,
+            node::MemberUnreachable::NAME,
+            node::MemberDown::NAME,
+            node::MemberStopped::NAME,
+        ];
+        let mut changes = kinds.map(|kind| trace::events_of(self.0, kind)).concat();
+        changes.sort_by_key(|event| event.at_ns);
+        let nodes = Words::new(plan, &[]).nodes;
+        let beliefs = changes.iter().filter_map(claims::health);
+        beliefs.filter_map(|(member, health)| Some((*nodes.get(&member.0)?, health))).collect()
+    }
+
+    /// True if it has stored a hint of a key with this token.
+    pub(crate) fn has_hinted(self, token: u64) -> bool {
+        trace::events_of(self.0, node::HintStored::NAME).iter().any(|event| {
+            match_event!(event.packed(), {
+                node::HintStored { key } => key.0 == token,
+                _ => false,
+            })
+        })
+    }
+
+    /// The cluster id that it took last.
+    pub(crate) fn cluster_id(self) -> Option<u64> {
+        let last = trace::events_of(self.0, node::ClusterIdTaken::NAME).pop()?;
+        match_event!(last.packed(), {
+            node::ClusterIdTaken { id } => Some(id.0),
+            _ => None,
+        })
+    }
+
+    /// True if it has learned that the cluster gave its node up.
+    pub(crate) fn was_given_up(self) -> bool {
+        !trace::events_of(self.0, node::GivenUp::NAME).is_empty()
+    }
+
+    /// True if a DNS fault hit one of its lookups, long enough ago for a start to give up.
+    pub(crate) fn has_waited_for_dns(self) -> bool {
+        let ago_ns = |kind| {
+            trace::events_of(self.0, kind).first().map_or(0, |e| starling_world::now() - e.at_ns)
+        };
+        ago_ns(world::LookupFailed::NAME) >= NAME_AWAITED_NS
+            || ago_ns(world::LookupDelayed::NAME) >= LOOKUP_TIMEOUT_NS
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use starling_world::{Config, time};
+
+    use super::*;
+
+    const CONFIG: Config = Config { seed: 1, wall_start_ms: 0, keep_trace: trace::Keep::All };
+    const MOMENT: Duration = Duration::from_millis(10);
+
+    /// Runs a process that notes one event and ends.
+    async fn noting(machine: MachineId, kind: &'static str) -> Process {
+        machine::start(machine, move || async move { trace::emit(kind, 0, 0) });
+        time::sleep(MOMENT).await;
+        Process::latest(machine)
+    }
+
+    fn two_machines() -> [MachineId; 2] {
+        [1, 2].map(|number| machine::add(&format!("n{number}"), [10, 0, 0, number]))
+    }
+
+    #[test]
+    fn only_the_process_that_was_given_up_may_stop() {
+        starling_world::run(CONFIG, async {
+            let [one, other] = two_machines();
+            let given_up = noting(one, node::GivenUp::NAME).await;
+            assert!(!noting(other, "idle").await.was_given_up());
+            assert!(!noting(one, "idle").await.was_given_up());
+            assert!(given_up.was_given_up());
+        });
+    }
+
+    #[test]
+    fn dns_explains_only_the_exit_of_a_process_that_has_waited_for_it() {
+        for (kind, wait_ms) in
+            [(world::LookupFailed::NAME, 4_500), (world::LookupDelayed::NAME, 31_500)]
+        {
+            starling_world::run(CONFIG, async move {
+                let [one, other] = two_machines();
+                let bystander = noting(other, "idle").await;
+                let hit = noting(one, kind).await;
+                time::sleep(Duration::from_millis(wait_ms) - 2 * MOMENT).await;
+                assert!(!hit.has_waited_for_dns(), "{kind}");
+                time::sleep(2 * MOMENT).await;
+                assert!(hit.has_waited_for_dns(), "{kind}");
+                assert!(!bystander.has_waited_for_dns());
+                assert!(!noting(one, "idle").await.has_waited_for_dns());
+            });
+        }
+    }
+}

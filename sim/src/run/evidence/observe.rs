@@ -1,0 +1,44 @@
+//! Fills in [`Observed`] from the plan and the trace of a run that has ended.
+
+mod addresses;
+mod data;
+mod engines;
+mod inspections;
+mod network;
+mod operator;
+mod protocol;
+
+use starling_world::trace::Trace;
+
+pub(crate) use self::addresses::dns_awaited_until;
+pub(crate) use self::operator::wanted_ring;
+use crate::events::{self, match_event, world};
+use crate::observed::Observed;
+use crate::plan::Scenario;
+
+/// The events that a run keeps for its checks: all but the most frequent ones, which none reads.
+pub(crate) fn kinds() -> Vec<&'static str> {
+    let unread = [world::PacketSent::NAME, world::PacketDelivered::NAME, world::DiskWrite::NAME];
+    events::all().map(|kind| kind.name).filter(|name| !unread.contains(name)).collect()
+}
+
+/// Adds all parts to `observed`, whose public evidence is complete.
+pub(crate) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
+    // Runs with an earlier release have no steps. Its nodes do not promise today's bounds.
+    if !observed.steps.is_empty() {
+        network::read(plan, trace, observed);
+    }
+    addresses::read(plan, trace, observed);
+    data::read(plan, trace, observed);
+    engines::read(plan, trace, observed);
+    protocol::read(plan, trace, observed);
+    operator::read(plan, trace, observed);
+    inspections::read(plan, trace, observed);
+    observed.find_disaster();
+    for event in trace.events() {
+        match_event!(event.packed(), {
+            events::DisasterRecovered { ring, digest } => observed.recover(event.at_ns, ring, digest),
+            _ => {},
+        });
+    }
+}
