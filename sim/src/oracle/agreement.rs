@@ -21,10 +21,16 @@
 //! Exemption `replica-retired`: The node's ring no longer has that replica, since N has fallen.
 //! In evidence without ring files, any change of N counts.
 
+pub(super) mod first_ring;
+pub(super) mod neighbor;
+pub(super) mod policies;
+pub(super) mod ring;
+pub(super) mod ring_change;
+
 use std::collections::BTreeMap;
 
-use super::disaster;
-use super::old_ring::{LEARNED_NS, is_unaware, was_calm};
+use super::knowledge::disaster;
+use super::knowledge::old_ring::{LEARNED_NS, is_unaware, was_calm};
 use super::steps::first_of;
 use crate::history::{Cleared, Health, Held, Listed, Membership, RingTaken, Rings, View};
 use crate::observed::Observed;

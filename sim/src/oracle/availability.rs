@@ -7,10 +7,17 @@
 //!
 //! **Violation:** a 5xx, a 408, a 429, a broken or refused connection, a client's timeout, or a
 //! late response. Requests wait for each other, so each also gets the time of those that ran with
-//! it. ([`refusals`](super::refusals) checks every other 4xx.) There are no exemptions.
+//! it. ([`refusals`](refusals) checks every other 4xx.) There are no exemptions.
 
+pub(super) mod backlog;
+pub(super) mod crowd;
+pub(super) mod fallbacks;
 pub(super) mod health;
+pub(super) mod may_stop;
+pub(super) mod patch;
 pub(super) mod placement;
+pub(super) mod refusals;
+pub(super) mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
 

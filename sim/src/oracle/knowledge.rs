@@ -18,7 +18,7 @@
 //! - The token of an acked write covers that write and what its request's token covered.
 //! - A write that replaces all that is there ([`Asked::reads`](crate::history::Asked::reads)) takes
 //!   the token of a read that its node does first. The token surely covers
-//!   each write that was acked before and that the read cannot miss ([`super::meeting`]), but no
+//!   each write that was acked before and that the read cannot miss ([`meeting`]), but no
 //!   delete that a node has collected. It may cover whatever began before the request ended; a
 //!   request without an answer never ended.
 //! - A write that is refused for too many siblings gets a token of all that its coordinator knows.
@@ -28,7 +28,7 @@
 //!   that of a refused write.
 //! - Where the last write wins, a reply shows one write, and the others that it knows were replaced
 //!   without a token. So its token may cover each write whose timestamp may be lower
-//!   ([`super::stamps`]).
+//!   ([`stamps`]).
 //!
 //! # Two bounds
 //!
@@ -51,17 +51,28 @@
 //!
 //! Cost: one pass over the events of a key in order of time, each a few unions of bit sets.
 
+pub(super) mod bits;
+pub(super) mod clocks;
+pub(super) mod disaster;
+pub(super) mod majority_time;
+pub(super) mod meeting;
+pub(super) mod old_image;
+pub(super) mod old_ring;
+pub(super) mod pruned;
+pub(super) mod stamps;
+pub(super) mod undone;
+
 use std::collections::BTreeMap;
 
-use super::bits::Bits;
-use super::clocks::{Clocks, Span};
-use super::majority_time::MajorityTime;
-use super::meeting::{Due, Replies};
-use super::pruned::{self, Replaced};
-use super::stamps::Stamps;
-use super::undone::{Acks, Copies};
 use crate::history::{Got, History, KeyIndex, Kind, OpId, Operation, Outcome, ValueId};
 use crate::observed::Observed;
+use bits::Bits;
+use clocks::{Clocks, Span};
+use majority_time::MajorityTime;
+use meeting::{Due, Replies};
+use pruned::Replaced;
+use stamps::Stamps;
+use undone::{Acks, Copies};
 
 /// What a reader can tell apart.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

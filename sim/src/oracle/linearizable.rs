@@ -3,7 +3,7 @@
 //! **Violation:** no order of the requests explains their responses. An ETag must rise with each
 //! write. A request that got 412 or "nothing written" has no effect, and one without a response
 //! has at most one. Expiry is a delete that may come from the value's time on.
-//! [`register_expiry`](super::register_expiry) checks that it has come soon after.
+//! [`register_expiry`](register_expiry) checks that it has come soon after.
 //!
 //! **Cases:** the requests with a response. A listing is a read of each key.
 //!
@@ -20,12 +20,16 @@
 //! Exemption `too-many-orders`: The search for an order reached its bound. This is a limit of the
 //! oracle.
 
+pub(super) mod etag_floor;
+pub(super) mod register_expiry;
+pub(super) mod register_progress;
+pub(super) mod registers;
+
 use std::collections::BTreeSet;
 
 use starling_harness::{Call, Check as _, Model, Outcome, linearizable};
 
-use super::old_image::is_unrecognized;
-use super::register_expiry::Lifetimes;
+use super::knowledge::old_image::is_unrecognized;
 use super::story::seconds;
 use super::{Check, Ledger, Violation};
 use crate::history::{Effect, Target};
@@ -33,6 +37,7 @@ use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
 use crate::observed::protocol::Noted;
 use crate::observed::registers::{Asked, Got, If, RegisterStep, Request, Version};
+use register_expiry::Lifetimes;
 
 /// One order of a key's requests explains all their responses.
 const LINEARIZABILITY: Check = Check::safety(14, "linearizability");

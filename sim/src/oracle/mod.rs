@@ -4,6 +4,18 @@
 //! replicas hold after healing, and sampled gauges. It has its own model of causality, decodes no
 //! token, and compares copies as bytes. It uses the node's decoder to look into a stored copy.
 //!
+//! | module | invariants |
+//! |---|---|
+//! | `eventual_consistency` | 1 to 6: lost writes, phantoms, convergence, causality, stale reads |
+//! | `availability` | 7 |
+//! | `gossip` | 8: failure detection |
+//! | `hinted_handoff` | 9 |
+//! | `agreement` | 10: members, rings and buckets |
+//! | `durability` | 11 |
+//! | `bounds`, `access` | 12 and 13 |
+//! | `linearizable` | 14 |
+//! | `core` | several, while only a core of the nodes is healthy |
+//!
 //! `sim/docs/checks.md` lists all checks with their files. `cargo manual` writes it from their doc
 //! comments.
 //!
@@ -31,54 +43,20 @@ use crate::history::{Evidence, KeyIndex, OpId, Operation};
 use crate::observed::Observed;
 
 mod access;
-mod acks;
-mod after;
 mod agreement;
 mod availability;
-mod backlog;
-mod bits;
 mod bounds;
-mod buckets;
-mod clocks;
-mod convergence;
-mod copies;
 mod core;
-mod crowd;
-mod detection;
-mod disaster;
-mod etag_floor;
-mod expiry;
-mod handoff;
+mod durability;
+mod eventual_consistency;
+mod gossip;
+mod hinted_handoff;
 mod knowledge;
 
 mod ledger;
 mod linearizable;
-mod lost;
-mod majority_time;
-mod may_stop;
-mod meeting;
-mod neighbor;
-mod not_found;
-mod old_image;
-mod old_ring;
-mod patch;
-mod phantom;
-mod policies;
-mod pruned;
-mod refusals;
-mod register_expiry;
-mod register_progress;
-mod renewal;
-mod resurrection;
-mod ring_change;
-mod siblings;
-mod stale;
-mod stamps;
 mod steps;
 mod story;
-mod timestamps;
-mod undone;
-mod waiting;
 mod wellformed;
 
 #[cfg(test)]
@@ -88,7 +66,16 @@ pub(crate) use ledger::{Check, Found, Ledger};
 pub(crate) use story::{answer, request};
 pub use wellformed::Malformed;
 
+use agreement::{neighbor, policies, ring_change};
+use availability::{backlog, crowd, may_stop, patch, refusals, waiting};
+use eventual_consistency::{
+    acks, after, buckets, convergence, expiry, lost, not_found, phantom, renewal, resurrection,
+    siblings, stale, timestamps,
+};
+use hinted_handoff::copies;
 use knowledge::KeyView;
+use knowledge::{majority_time, pruned};
+use linearizable::{etag_floor, register_progress};
 use story::Story;
 
 /// The name and statement of each invariant, in the order of the points: as in
@@ -204,10 +191,10 @@ pub(crate) fn judge_observed(evidence: &Observed) -> Result<(Ledger, Counted), M
     not_found::check(evidence, &story, &mut found);
     refusals::check(evidence, &story, &mut found);
 
-    detection::check(evidence, &mut found);
+    gossip::check(evidence, &mut found);
     core::check(evidence, &mut found);
     crowd::check(evidence, &mut found);
-    handoff::check(evidence, &mut found);
+    hinted_handoff::check(evidence, &mut found);
     agreement::check(evidence, &mut found);
     steps::check(evidence, &story, &mut found);
     bounds::check(evidence, &mut found);

@@ -3,25 +3,7 @@
 //! A step that is left out seldom costs a client anything. An ack that comes before its sync loses
 //! a write only if the power fails at that moment. These rules see it in every run.
 //!
-//! | file | a node … |
-//! |---|---|
-//! | `log` | syncs before it acks, hands over or votes, and in time under an interval |
-//! | `promises` | relies only on what a power loss would keep |
-//! | `engines` | reads from its engine what it wrote there |
-//! | `writes` | makes one write of each request, with a name of its own |
-//! | `objects` | mints no dot twice, and gives different objects different digests |
-//! | `fallbacks` | stores a hint if a replica is slow |
-//! | `hint_log` | has exactly its hints in its log |
-//! | `tombstones` | collects only what all home replicas hold without hints, and not at once |
-//! | `hints` | drops a hint only if all of it is where it should be |
-//! | `copies` | counts a copy only after it was compared, and no older folder |
-//! | `recovery` | hands the data of an old folder off before it removes it |
-//! | `repairs` | repairs the copies that a read finds behind |
-//! | `responses` | sends only what its storage and the votes of others allow |
-//! | `registers` | decides by a majority, and votes only with all its earlier votes |
-//! | `first_ring` | tells its ring, and listens before it founds a cluster |
-//! | `ring` | gives away only what was copied, decides by a majority, finds what moves |
-//! | `members` | notices its own pauses, hears goodbyes, and does not take a live member for down |
+//! Each rule stands with its invariant. This module has what they share, and calls them.
 //!
 //! **Accuses** also what a node finds wrong itself when it looks at its work again
 //! ([`SELF_CHECKS`]).
@@ -40,28 +22,19 @@
 //!
 //! Exemption `limit-reached`: A node that takes part refused a request or a hint at a limit.
 
-mod copies;
-mod engines;
-mod fallbacks;
-mod first_ring;
-mod hint_log;
-mod hints;
-mod log;
-mod members;
-mod objects;
-mod placement;
-mod promises;
-mod recovery;
-mod registers;
-mod repairs;
-mod responses;
-mod ring;
-mod stored;
-mod tombstones;
-mod writes;
+pub(super) mod placement;
 
 use std::collections::BTreeMap;
 
+use super::agreement::{first_ring, ring};
+use super::availability::fallbacks;
+use super::durability::{log, promises};
+use super::eventual_consistency::{
+    copies, engines, objects, recovery, repairs, responses, stored, tombstones, writes,
+};
+use super::gossip::members;
+use super::hinted_handoff::{hint_log, hints};
+use super::linearizable::registers;
 use super::story::{Story, seconds};
 use crate::events::node;
 use crate::history::{Did, Disturbance, Effect, Fault, KeyIndex, Step, Target};
@@ -71,10 +44,10 @@ use crate::observed::calm::after_running;
 use crate::observed::protocol::{Note, Noted};
 use crate::oracle::{Check, Ledger};
 
-const SECOND: u64 = 1_000_000_000;
+pub(super) const SECOND: u64 = 1_000_000_000;
 
 /// For this long after a disk fault, a node may still retry its log or lack room for writes.
-const DISK_RECOVERY_NS: u64 = 10 * SECOND;
+pub(super) const DISK_RECOVERY_NS: u64 = 10 * SECOND;
 
 /// The events by which a node, or a program in its own evidence, reports a violation of a check.
 const SELF_CHECKS: [(&str, Check); crate::events::SECOND_LOOKS.len()] = [
@@ -146,9 +119,9 @@ fn self_checks(process: &Process<'_>, found: &mut Ledger) {
 }
 
 /// The steps of one process.
-struct Process<'a> {
-    node: NodeNo,
-    steps: Vec<&'a Step>,
+pub(super) struct Process<'a> {
+    pub(super) node: NodeNo,
+    pub(super) steps: Vec<&'a Step>,
 }
 
 /// The steps of each process, in the order of the nodes.
@@ -166,7 +139,7 @@ fn processes(evidence: &Observed) -> Vec<Process<'_>> {
 }
 
 /// The node and the time of a step.
-struct Moment(NodeNo, u64);
+pub(super) struct Moment(pub(super) NodeNo, pub(super) u64);
 
 impl From<&Step> for Moment {
     fn from(step: &Step) -> Self {
@@ -181,14 +154,20 @@ impl From<&Note> for Moment {
 }
 
 /// Reports that a node did what `words` say.
-fn report(found: &mut Ledger, check: Check, at: impl Into<Moment>, words: &str) {
+pub(super) fn report(found: &mut Ledger, check: Check, at: impl Into<Moment>, words: &str) {
     let Moment(node, at_ns) = at.into();
     let explanation = format!("{node} {words}, at {}.", seconds(at_ns));
     found.report_at(check, at_ns, explanation);
 }
 
 /// Counts a case as checked, and reports it unless it `holds`.
-fn require(found: &mut Ledger, check: Check, holds: bool, at: impl Into<Moment>, words: &str) {
+pub(super) fn require(
+    found: &mut Ledger,
+    check: Check,
+    holds: bool,
+    at: impl Into<Moment>,
+    words: &str,
+) {
     found.count(check, None);
     if !holds {
         report(found, check, at, words);
@@ -201,17 +180,17 @@ pub(super) fn first_of<const N: usize>(all: [(bool, &'static str); N]) -> Option
 }
 
 /// An index of the times at which something happened.
-struct Times<K>(Vec<(K, u64)>);
+pub(super) struct Times<K>(Vec<(K, u64)>);
 
 impl<K: Ord + Copy> Times<K> {
-    fn new(events: impl Iterator<Item = (K, u64)>) -> Self {
+    pub(super) fn new(events: impl Iterator<Item = (K, u64)>) -> Self {
         let mut events: Vec<_> = events.collect();
         events.sort_unstable();
         Self(events)
     }
 
     /// True if `what` happened in this time, both ends included.
-    fn has(&self, what: K, (from_ns, to_ns): (u64, u64)) -> bool {
+    pub(super) fn has(&self, what: K, (from_ns, to_ns): (u64, u64)) -> bool {
         let next = self.0.partition_point(|event| *event < (what, from_ns));
         self.0.get(next).is_some_and(|event| *event <= (what, to_ns))
     }
@@ -219,24 +198,28 @@ impl<K: Ord + Copy> Times<K> {
 
 impl Times<(u64, NodeNo)> {
     /// When home replicas stored keys, by token and node.
-    fn of_copies(evidence: &Observed) -> Self {
+    pub(super) fn of_copies(evidence: &Observed) -> Self {
         let copies = evidence.kept.iter().flatten().filter(|kept| !kept.hinted);
         Self::new(copies.map(|kept| ((evidence.protocol.token(kept.key), kept.node), kept.at_ns)))
     }
 }
 
-fn name(evidence: &Observed, key: KeyIndex) -> &str {
+pub(super) fn name(evidence: &Observed, key: KeyIndex) -> &str {
     evidence.history.keys.get(key.0 as usize).map_or("?", |info| &info.name)
 }
 
 /// The faults at some moment of this time, without those that excuse nothing.
-fn faults(evidence: &Observed, from_ns: u64, to_ns: u64) -> impl Iterator<Item = &Disturbance> {
+pub(super) fn faults(
+    evidence: &Observed,
+    from_ns: u64,
+    to_ns: u64,
+) -> impl Iterator<Item = &Disturbance> {
     let during = evidence.disturbances.iter().filter(move |d| d.overlaps(from_ns, to_ns));
     during.filter(|d| !matches!(d.fault.what, Effect::ClockWrong | Effect::DatagramsRough))
 }
 
 /// True if `node` may have been unable to store anything at some moment of this time.
-fn is_impaired(evidence: &Observed, node: NodeNo, from_ns: u64, to_ns: u64) -> bool {
+pub(super) fn is_impaired(evidence: &Observed, node: NodeNo, from_ns: u64, to_ns: u64) -> bool {
     let mut own = evidence.disturbances.iter().filter(|d| d.fault.hits(node.into()));
     own.any(|d| d.start_ns <= to_ns && from_ns <= recovered_ns(evidence, node, d))
 }
@@ -251,12 +234,12 @@ pub(super) fn recovered_ns(evidence: &Observed, node: NodeNo, fault: &Disturbanc
 }
 
 /// True if the run may have ended before this time.
-fn ends_before(evidence: &Observed, at_ns: u64) -> bool {
+pub(super) fn ends_before(evidence: &Observed, at_ns: u64) -> bool {
     evidence.membership.as_ref().is_none_or(|membership| membership.end_ns <= at_ns)
 }
 
 /// The longest delay of an undisturbed packet between two nodes.
-fn delay_ns(evidence: &Observed, one: NodeNo, other: NodeNo) -> u64 {
+pub(super) fn delay_ns(evidence: &Observed, one: NodeNo, other: NodeNo) -> u64 {
     match &evidence.network.layout {
         Some(layout) => layout.delay_ns(one.into(), other.into()),
         // That bound allows 20 delays.
@@ -265,7 +248,7 @@ fn delay_ns(evidence: &Observed, one: NodeNo, other: NodeNo) -> u64 {
 }
 
 /// True if the fault is one of `node` or of a link to or from it.
-fn concerns(fault: Fault, node: NodeNo) -> bool {
+pub(super) fn concerns(fault: Fault, node: NodeNo) -> bool {
     let node = Machine::Node(node);
     match fault.at {
         Target::Machine(machine) => machine == node,

@@ -3,25 +3,25 @@
 use crate::history::{KeyIndex, Ring};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
-use crate::oracle::disaster;
+use crate::oracle::knowledge::disaster;
 
 /// The home replicas of a key, in all rings that a node may have used in some time.
 #[derive(Default)]
-pub(super) struct Placement {
+pub(crate) struct Placement {
     /// The nodes that hold a replica in all of these rings.
-    pub(super) fixed: Vec<NodeNo>,
+    pub(crate) fixed: Vec<NodeNo>,
     /// The number of other replicas.
-    pub(super) moving: u64,
+    pub(crate) moving: u64,
     /// Their exemption.
-    pub(super) reason: &'static str,
+    pub(crate) reason: &'static str,
     /// The least number of replicas in the node's datacenter.
-    pub(super) local_min: usize,
+    pub(crate) local_min: usize,
     /// True if N may be changing, which concerns every partition.
-    pub(super) is_resizing: bool,
+    pub(crate) is_resizing: bool,
 }
 
 impl Placement {
-    pub(super) fn of(
+    pub(crate) fn of(
         evidence: &Observed,
         key: KeyIndex,
         node: NodeNo,
@@ -54,7 +54,7 @@ impl Placement {
 
     /// The fixed replicas, in the groups that `node` deals with: each one of its own datacenter
     /// alone, and those of each remote datacenter together.
-    pub(super) fn peers(&self, evidence: &Observed, node: NodeNo) -> Vec<Peers> {
+    pub(crate) fn peers(&self, evidence: &Observed, node: NodeNo) -> Vec<Peers> {
         let of = |node: &NodeNo| datacenter(evidence, *node);
         let others = self.fixed.iter().filter(|home| **home != node);
         let (local, mut remote): (Vec<NodeNo>, Vec<NodeNo>) =
@@ -66,7 +66,7 @@ impl Placement {
 }
 
 /// Other home replicas of a key.
-pub(super) enum Peers {
+pub(crate) enum Peers {
     /// One in the same datacenter.
     Local(NodeNo),
     /// All in one remote datacenter. Never empty.
@@ -74,19 +74,19 @@ pub(super) enum Peers {
 }
 
 /// The datacenter of `node`; `None`: there is only one.
-pub(super) fn datacenter(evidence: &Observed, node: NodeNo) -> Option<u32> {
+pub(crate) fn datacenter(evidence: &Observed, node: NodeNo) -> Option<u32> {
     evidence.datacenters.get(node.index()).copied()
 }
 
 /// The number of the oldest ring that `node` may have at this time.
-pub(super) fn ring_of(evidence: &Observed, node: NodeNo, at_ns: u64) -> u64 {
+pub(crate) fn ring_of(evidence: &Observed, node: NodeNo, at_ns: u64) -> u64 {
     let mut own = evidence.rings.taken.iter().filter(|t| t.node == node && t.at_ns < at_ns);
     own.rfind(|taken| !evidence.has_forgotten(node, taken.at_ns, at_ns))
         .map_or(0, |taken| taken.number)
 }
 
 /// The number of the newest ring of any node at this time.
-pub(super) fn newest(evidence: &Observed, at_ns: u64) -> u64 {
+pub(crate) fn newest(evidence: &Observed, at_ns: u64) -> u64 {
     let taken = evidence.rings.taken.iter().filter(|taken| taken.at_ns <= at_ns);
     taken.map(|taken| taken.number).max().unwrap_or(0)
 }

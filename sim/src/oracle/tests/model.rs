@@ -23,7 +23,7 @@ use crate::history::{
     Operation, Outcome, ReplicaCopy, Rules, ValueId,
 };
 use crate::machine::{ClientNo, Machine, NodeNo};
-use crate::oracle::bits::Bits;
+use crate::oracle::knowledge::bits::Bits;
 
 const CLIENTS: u32 = 4;
 const KEYS: u32 = 2;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::history::ValueId;
-use crate::oracle::bits::Bits;
+use crate::oracle::knowledge::bits::Bits;
 
 /// What a replica of the model holds for a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
