@@ -91,6 +91,7 @@ pub use sim::describe::check::{Call, Check, Checked, Outcome, Violation, invaria
 pub use sim::describe::clients::{Client, Clients, client};
 pub use sim::describe::control::{Control, ScriptResult};
 pub use sim::describe::faults::Faults;
+pub use sim::describe::orders::{Injected, NamedFault, When};
 pub use sim::describe::role::{Count, Role, Server};
 pub use sim::draw::script::Script;
 pub use starling_macros::test;

@@ -27,6 +27,8 @@ mod faults;
 mod later_changes;
 #[path = "register/mutants.rs"]
 mod mutants;
+#[path = "register/orders.rs"]
+mod orders;
 #[path = "register/script_verdicts.rs"]
 mod script_verdicts;
 #[path = "register/scripts.rs"]
@@ -154,7 +156,7 @@ async fn call(host: &str, op: &Op) -> Outcome<Response> {
 
 /// Sends `op` to one of the addresses of `host`.
 async fn exchange(host: &str, choice: usize, op: &Op) -> Outcome<Response> {
-    let addresses = lookup_host(host).await.unwrap();
+    let Ok(addresses) = lookup_host(host).await else { return Outcome::Failed };
     let Ok(mut stream) = TcpStream::connect(addresses[choice % addresses.len()]).await else {
         return Outcome::Failed;
     };

@@ -27,7 +27,7 @@ async fn run<S: AsyncFn(Control) -> ScriptResult + Copy>((): ()) -> Outcome<Resu
     Outcome::Ok(script(control).await.map_err(|error| with_causes(&*error)))
 }
 
-fn send(command: Command) -> bool {
+fn send(command: Command) -> u64 {
     let receive = |json: &[u8]| execute(serde_json::from_slice(json).expect("it is a command"));
     call_simulator(receive, &serde_json::to_vec(&command).expect("a command is JSON"))
 }

@@ -159,7 +159,7 @@ macro_rules! declare {
                 }
             }
 
-            fn check(&self) -> Result<(), String> {
+            pub(crate) fn check(&self) -> Result<(), String> {
                 match self { $($(Self::$variant { $($field),* } => { $($check?;)? })*)* }
                 Ok(())
             }

@@ -211,6 +211,14 @@ impl Cluster {
         self.clients[client.index()]
     }
 
+    /// The machine of a node or of a client.
+    pub(crate) fn machine(&self, machine: Machine) -> MachineId {
+        match machine {
+            Machine::Node(node) => self.node_machine(node),
+            Machine::Client(client) => self.client_machine(client),
+        }
+    }
+
     /// The node or client that `machine` is. `None`: it belongs to the harness.
     pub(super) fn planned(&self, machine: MachineId) -> Option<Machine> {
         let number = |all: &[MachineId]| all.binary_search(&machine).ok().map(|at| at as u32 + 1);

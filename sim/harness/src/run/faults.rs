@@ -14,7 +14,7 @@ mod quiet;
 mod record;
 mod schedule;
 mod script;
-pub(super) mod scripted;
+pub(crate) mod scripted;
 mod substitutes;
 mod tap;
 
@@ -27,11 +27,12 @@ use starling_world::net::middlebox::Action;
 use starling_world::{clock, disk, machine, tcp, trace};
 
 use super::cluster::{Cluster, Death};
-use super::{BoxFuture, Course, lock};
+use super::course::{Course, Entry, Harm, Onset};
+use super::{BoxFuture, lock};
 use crate::effect::Disturbance;
 use crate::machine::NodeNo;
 use crate::plan::step::Step;
-use crate::plan::{At, Cause, Fault, FaultKind};
+use crate::plan::{Cause, Fault, FaultKind};
 use crate::report::{NOT_INJECTED, Report};
 
 pub(super) use messages::Overtaking;
@@ -60,11 +61,20 @@ pub(crate) trait Overseer: Send + Sync {
 /// Ends a run with the [state](Report::state) that its fault has left.
 pub(crate) type EndProbe = fn(u64) -> !;
 
+/// No plan has so many faults.
+const FIRST_SCRIPTED: usize = 1 << 30;
+
 /// The faults of a run.
 pub struct Faults {
-    first: Course,
-    /// The same with the fault that a branch has added.
-    extended: OnceLock<Course>,
+    /// Those of the plan, and then that of a branch. Their places count from 0.
+    planned: boxcar::Vec<Entry>,
+    /// Those of a script. Their places count from [`FIRST_SCRIPTED`], so that the places in a
+    /// branch are those of the plan that replays it.
+    scripted: boxcar::Vec<Entry>,
+    /// The place of the fault that a branch has added.
+    branch: OnceLock<usize>,
+    is_trial: bool,
+    has_steps_in_start: bool,
     /// Only a branch that is a probe has it.
     end_probe: OnceLock<EndProbe>,
     pub(super) cluster: Arc<Cluster>,
@@ -86,7 +96,7 @@ struct State {
     /// True once healing begins. No fault begins after that.
     over: bool,
     log: Vec<Disturbance>,
-    /// The places of the faults that have begun.
+    /// The places of the faults of the plan that have begun.
     begun: BTreeSet<usize>,
     /// Those of the faults that the overseer or a branch has left out.
     refused: BTreeSet<usize>,
@@ -94,7 +104,9 @@ struct State {
     /// For each fault with a substitute that was due: whether it had anything to hit.
     fits: BTreeMap<usize, bool>,
     record: record::Record,
-    scripted: scripted::Scripted,
+    script: scripted::State,
+    /// True once steps are watched.
+    has_tap: bool,
     /// The steps at which aimed faults began, in words, by the ids of the faults.
     hits: BTreeMap<u32, String>,
     /// Their times in the plan.
@@ -113,14 +125,17 @@ struct Injection {
 
 impl Injection {
     fn begin(&self, place: usize) {
-        let fault = &self.faults.course().faults[place];
+        let fault = self.faults.entry(place);
+        if place >= FIRST_SCRIPTED {
+            lock(&self.faults.state).active.insert(place, starling_world::now());
+            return self.change(place, true);
+        }
         self.faults.choose_between(place);
         {
             let mut state = lock(&self.faults.state);
-            let is_outage = place >= self.faults.course().first_outage;
-            if state.over && !is_outage || state.refused.contains(&place) {
+            if state.over && !fault.is_outage() || state.refused.contains(&place) {
                 return;
-            } else if !is_outage && state.quiet.leaves_out(place)
+            } else if !fault.is_outage() && state.quiet.leaves_out(place)
                 || self.faults.overseer(place).is_some_and(|(one, what)| !one.admits(place, what))
             {
                 state.refused.insert(place);
@@ -155,24 +170,26 @@ impl Injection {
             state.active.remove(&place)
         };
         let Some(start_ns) = start_ns else { return };
-        trace::add(
-            world::FaultEnds { fault: world::FaultId(faults.course().faults[place].id) }.pack(),
-        );
+        let end_ns = starling_world::now();
+        if place < FIRST_SCRIPTED {
+            trace::add(world::FaultEnds { fault: world::FaultId(faults.entry(place).id) }.pack());
+            lock(&faults.state).record.ended.push((place, start_ns, end_ns));
+        }
         self.change(place, false);
-        if let Some((overseer, _)) = faults.overseer(place) {
+        if let Some((overseer, _)) = faults.overseer(place).filter(|_| place < FIRST_SCRIPTED) {
             overseer.ended(place);
         }
-        let end_ns = starling_world::now();
-        lock(&faults.state).record.ended.push((place, start_ns, end_ns));
-        for fault in faults.common(place).into_iter().flat_map(|kind| faults.effects(kind)) {
+        for fault in faults.effects_of(place) {
             faults.log(Disturbance { fault, start_ns, end_ns });
         }
     }
 
     fn change(&self, place: usize, begins: bool) {
-        match self.faults.common(place) {
-            Some(kind) => self.faults.change(place, kind, begins),
-            None => self.own().change(place, begins),
+        match &self.faults.entry(place).what {
+            Harm::Cause(Cause::Common(kind)) => self.faults.change(place, kind, begins),
+            Harm::Cause(Cause::Own { .. }) => self.own().change(place, begins),
+            Harm::Link(..) => self.faults.set_links(),
+            Harm::Down(node, death) => self.faults.set_down(place, &[*node], *death, begins),
         }
     }
 
@@ -182,10 +199,13 @@ impl Injection {
 }
 
 impl Faults {
-    pub(super) fn new(course: Course, cluster: &Arc<Cluster>) -> Arc<Self> {
+    pub(super) fn new(course: &Course, cluster: &Arc<Cluster>) -> Arc<Self> {
         Arc::new(Self {
-            first: course,
-            extended: OnceLock::new(),
+            planned: course.faults.iter().cloned().collect(),
+            scripted: boxcar::Vec::new(),
+            branch: OnceLock::new(),
+            is_trial: course.is_trial,
+            has_steps_in_start: course.has_steps_in_start,
             end_probe: OnceLock::new(),
             cluster: Arc::clone(cluster),
             state: Mutex::default(),
@@ -193,8 +213,16 @@ impl Faults {
         })
     }
 
-    pub(super) fn course(&self) -> &Course {
-        self.extended.get().unwrap_or(&self.first)
+    fn entry(&self, place: usize) -> &Entry {
+        match place.checked_sub(FIRST_SCRIPTED) {
+            Some(number) => &self.scripted[number],
+            None => &self.planned[place],
+        }
+    }
+
+    /// The faults of the plan and of a branch, with their places.
+    pub(super) fn planned(&self) -> impl Iterator<Item = (usize, &Entry)> {
+        self.planned.iter()
     }
 
     /// Adds a fault whose step has not come yet.
@@ -203,20 +231,17 @@ impl Faults {
             self.end_probe.get_or_init(|| end);
         }
         let Fault { id, at, for_ms, what } = fault;
-        let (mut course, place) = (self.first.clone(), self.first.first_outage);
-        course.faults.insert(place, Fault { id, at, for_ms, what: Cause::Common(what) });
-        course.aims.insert(place, None);
-        course.steps.insert(place, Some(step));
-        course.first_outage += 1;
-        self.extended.set(course).expect("a branch adds one fault");
+        let fault = Fault { id, at, for_ms, what: Cause::Common(what) };
+        let place = self.planned.push(Entry::new(fault, Onset::Step(step)));
+        self.branch.set(place).expect("a branch adds one fault");
     }
 
     /// True in a run that has forked for one fault.
     pub(super) fn is_branch(&self) -> bool {
-        self.extended.get().is_some()
+        self.branch.get().is_some()
     }
 
-    fn is_active(&self, place: usize) -> bool {
+    pub(crate) fn is_active(&self, place: usize) -> bool {
         lock(&self.state).active.contains_key(&place)
     }
 
@@ -231,16 +256,18 @@ impl Faults {
 
     /// False also if there is no fault.
     pub(super) fn have_all_begun(&self) -> bool {
-        lock(&self.state).begun.len() >= self.course().first_outage.max(1)
+        let due = self.planned().filter(|(_, fault)| !fault.is_outage()).count();
+        lock(&self.state).begun.len() >= due.max(1)
     }
 
     /// Leaves out all but the `kept` ones, as far as they have not begun.
-    pub(super) fn keep_only(&self, kept: &[Fault<Cause>]) {
+    pub(super) fn keep_only(&self, kept: &[Entry]) {
         let State { begun, refused, .. } = &mut *lock(&self.state);
-        let goes = |at: &usize| {
-            !begun.contains(at) && kept.iter().all(|one| one.id != self.course().faults[*at].id)
-        };
-        refused.extend((0..self.course().faults.len()).filter(goes));
+        for (place, fault) in self.planned() {
+            if !begun.contains(&place) && kept.iter().all(|one| one.id != fault.id) {
+                refused.insert(place);
+            }
+        }
     }
 
     /// Logs an effect of a fault.
@@ -252,12 +279,14 @@ impl Faults {
     pub(super) fn count(&self, report: &mut Report) {
         let state = lock(&self.state);
         report.aimed_ms.clone_from(&state.aimed_ms);
-        for (place, fault) in self.course().faults.iter().enumerate() {
-            let name = fault.what.name();
-            let why = match fault.at {
+        for (place, fault) in self.planned() {
+            let name = fault.name();
+            let why = match &fault.onset {
                 _ if state.begun.contains(&place) => {
                     *report.faults.entry(name.to_owned()).or_default() += 1;
-                    self.course().aims[place].inspect(|aim| aim.count_hit(report));
+                    if let Onset::Aim(_, aim) | Onset::FirstStart(aim) = fault.onset {
+                        aim.count_hit(report);
+                    }
                     continue;
                 }
                 _ if !self.has_target(place) => "no_target",
@@ -267,9 +296,10 @@ impl Faults {
                 _ if state.refused.contains(&place) => "max_failing",
                 // The run failed before its time for faults was over.
                 _ if !state.over => continue,
-                _ if self.course().steps[place].is_some() => "no_trigger",
-                At::Ms(_) if self.course().aims[place].is_none() => "too_late",
-                At::Ms(_) | At::On(_) => "no_trigger",
+                Onset::Time(_) | Onset::Outage | Onset::Call => "too_late",
+                Onset::Event(_) | Onset::Aim(..) | Onset::FirstStart(_) | Onset::Step(_) => {
+                    "no_trigger"
+                }
             };
             *report.events.entry(format!("{NOT_INJECTED}{name}:{why}")).or_default() += 1;
         }
@@ -292,12 +322,9 @@ impl Faults {
         self.cluster.overseer.get()?.upgrade().zip(self.common(place))
     }
 
-    /// The fault at `place`, unless it is one of the system's own.
+    /// The fault at `place`, if any system can have it in its plans.
     fn common(&self, place: usize) -> Option<&FaultKind> {
-        match &self.course().faults[place].what {
-            Cause::Common(kind) => Some(kind),
-            Cause::Own { .. } => None,
-        }
+        self.entry(place).common()
     }
 
     /// Applies the beginning of a fault, or its end.
@@ -307,7 +334,7 @@ impl Faults {
         let middlebox = |node: &NodeNo, clients: &bool, action| {
             self.set_middlebox(place, *node, *clients, begins.then_some(action));
         };
-        if let Some(step) = self.course().steps[place].as_ref().filter(|_| begins) {
+        if let Some(step) = self.entry(place).step().filter(|_| begins) {
             self.prepare_death(step, kind);
         }
         match kind {
@@ -433,7 +460,7 @@ impl Faults {
         };
         if self.active().contains(&&FaultKind::Suspend { node }) {
             machine::suspend(self.cluster.node_machine(node));
-        } else if self.active().iter().any(paused) || self.is_paused_by_script(node) {
+        } else if self.active().iter().any(paused) {
             machine::pause(self.cluster.node_machine(node));
         } else {
             machine::resume(self.cluster.node_machine(node));

@@ -14,6 +14,7 @@
 //! are here because futures must be `Send`. None is held across an await.
 
 mod cluster;
+pub(crate) mod course;
 pub(crate) mod decode;
 mod faults;
 pub(crate) mod http;
@@ -34,16 +35,15 @@ use starling_world::{Config, time};
 
 use crate::effect::Disturbance;
 use crate::page::Event;
-use crate::plan::aim::Aim;
-use crate::plan::step::Step;
-use crate::plan::{Cause, Fault, Length, Plan, Reseed, Stage};
+use crate::plan::{Plan, Reseed, Stage};
 use crate::report::{Finding, Report, STEPS_DROPPED, Verdict};
 use crate::subject::Keeping;
 use crate::summary::overlaps::Span;
 
 pub use cluster::{Cluster, Death, Probe, READY_MS, Servers, address, host, observer_address};
+pub(crate) use course::Course;
 pub(crate) use faults::Overseer;
-pub(crate) use faults::scripted::LinkFault;
+pub(crate) use faults::scripted;
 pub use faults::{Faults, OwnFaults};
 
 /// The time of every wall clock at the start: the first moment of 2026.
@@ -82,7 +82,7 @@ pub trait Workload: Send + 'static {
         None
     }
 
-    /// What injects the faults whose cause is [`Cause::Own`].
+    /// What injects the faults whose cause is [`Cause::Own`](crate::plan::Cause::Own).
     fn own_faults(&self) -> Option<Arc<dyn OwnFaults>> {
         None
     }
@@ -153,7 +153,7 @@ pub struct Run<E> {
     /// the system's checks change it.
     pub report: Report,
     stage: Stage,
-    course: Course,
+    faults: Vec<course::Entry>,
     logged: Vec<logs::Logged>,
     /// The steps at which aimed faults began, in words, by the ids of the faults.
     pub(crate) hits: BTreeMap<u32, String>,
@@ -170,52 +170,6 @@ pub fn run<W: Workload>(
     run_with(plan, Extras::default(), servers, (keeping, kinds), workload)
 }
 
-/// What the driver needs of a plan, beside its machines.
-#[derive(Clone, Debug)]
-pub(crate) struct Course {
-    length: Length,
-    faults: Vec<Fault<Cause>>,
-    aims: Vec<Option<Aim>>,
-    steps: Vec<Option<Step>>,
-    /// The place of each fault that has a [substitute](Plan::instead_of), and the place of that.
-    substitutes: Vec<(usize, usize)>,
-    is_trial: bool,
-    has_steps_in_start: bool,
-    /// The place from which on the faults are outages.
-    first_outage: usize,
-    reseeds: Vec<Reseed>,
-}
-
-impl Course {
-    pub(crate) fn of(plan: &impl Plan) -> Self {
-        let mut faults = plan.faults();
-        let first_outage = faults.len();
-        faults.extend(plan.outages());
-        let aims = faults.iter().map(|fault| plan.aim(fault.id)).collect();
-        let mut substitutes = Vec::new();
-        for (place, fault) in faults.iter().enumerate() {
-            let original = |id| faults.iter().position(|other| other.id == id);
-            substitutes.extend(plan.instead_of(fault.id).and_then(original).map(|at| (at, place)));
-        }
-        Self {
-            substitutes,
-            length: plan.stage().length,
-            steps: faults.iter().map(|fault| plan.step(fault.id)).collect(),
-            is_trial: plan.is_trial(),
-            has_steps_in_start: plan.has_steps_in_start(),
-            faults,
-            aims,
-            first_outage,
-            reseeds: plan.reseeds().unwrap_or_default().to_vec(),
-        }
-    }
-
-    /// True if steps need their names. Connections must then be decoded from their first bytes.
-    pub(crate) fn names_steps(&self) -> bool {
-        self.is_trial || self.steps.iter().any(Option::is_some)
-    }
-}
-
 /// How far a run has come. It is kept outside of the world, for the report of a panic.
 #[derive(Default)]
 struct Reached {
@@ -225,7 +179,7 @@ struct Reached {
 
 impl Reached {
     fn follow(&mut self, course: &Course, cluster: &Arc<Cluster>) -> Arc<Faults> {
-        let faults = self.injector.insert(Faults::new(course.clone(), cluster));
+        let faults = self.injector.insert(Faults::new(course, cluster));
         *lock(&cluster.faults) = Arc::downgrade(faults);
         Arc::clone(faults)
     }
@@ -313,8 +267,9 @@ pub(crate) fn run_with<W: Workload>(
     let logged = logs.map(|logs| logs.take()).unwrap_or_default();
     let stuck = late.iter().map(Finding::to_string).collect();
     let hits = injector.map(|faults| faults.hits()).unwrap_or_default();
-    let course = injector.map_or_else(|| Course::of(plan), |faults| faults.course().clone());
-    Run { evidence, stuck, late, disturbances, spans, trace, report, stage, course, logged, hits }
+    let faults = injector.map(|faults| faults.planned().map(|(_, one)| one.clone()).collect());
+    let faults = faults.unwrap_or_default();
+    Run { evidence, stuck, late, disturbances, spans, trace, report, stage, faults, logged, hits }
 }
 
 async fn drive(

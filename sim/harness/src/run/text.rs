@@ -32,12 +32,11 @@ impl<E> Run<E> {
     pub(crate) fn describe(&self, event: &Event) -> Option<String> {
         match event.kind {
             world::FaultBegins::NAME | world::FaultEnds::NAME => {
-                let mut faults = self.course.faults.iter().zip(&self.course.steps);
-                let (fault, step) = faults.find(|(fault, _)| u64::from(fault.id) == event.a)?;
+                let fault = self.faults.iter().find(|fault| u64::from(fault.id) == event.a)?;
                 let hit =
                     self.hits.get(&fault.id).filter(|_| event.kind == world::FaultBegins::NAME);
                 Some(
-                    fault.what.words_at(step.as_ref(), &self.stage)
+                    fault.words(&self.stage)?
                         + &hit.map(|hit| format!(", {hit}")).unwrap_or_default(),
                 )
             }

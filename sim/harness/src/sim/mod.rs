@@ -37,13 +37,14 @@ use crate::summary::tolerated::KnownFailure;
 impl Sim {
     /// The kinds of fault from which seeds draw.
     fn drawn_faults(&self) -> Vec<&'static str> {
-        if self.script.is_some() { Vec::new() } else { self.faults.names() }
+        if self.draws_faults() { self.faults.names() } else { Vec::new() }
     }
 
-    /// Runs `seed`, and returns what its script has done and noted.
+    /// Runs `seed` without its faults, and returns what its script has done and noted.
     #[cfg(madsim)]
     pub(crate) fn transcript(&self, seed: u64) -> String {
-        let checked = run::run(self, &self.draw(seed), Keeping::Nothing, None);
+        let plan = Script { faults: Vec::new(), testing: None, ..self.draw(seed) };
+        let checked = run::run(self, &plan, Keeping::Nothing, None);
         let observations = checked.run.trace.observations().iter();
         let lines = observations.filter(|seen| seen.value.is::<run::director::Line>());
         lines.flat_map(|seen| [&seen.text, "\n"]).collect()

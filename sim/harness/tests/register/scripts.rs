@@ -12,9 +12,9 @@ use starling_runtime::time::{Duration, Instant, timeout};
 
 use super::{application, call, database, exchange};
 
-const SECOND: Duration = Duration::from_secs(1);
+pub(super) const SECOND: Duration = Duration::from_secs(1);
 
-fn servers(sim: &mut Sim) {
+pub(super) fn servers(sim: &mut Sim) {
     sim.role("db", 1, database).ready_on(6379);
     sim.role("app", 2, application).ready_on(80);
     sim.mutant("no-sync", "the database acks before its folder is synced");
@@ -29,16 +29,16 @@ async fn send(host: &str, op: Op) -> ScriptResult<Response> {
     }
 }
 
-async fn read(host: &str) -> ScriptResult<Response> {
+pub(super) async fn read(host: &str) -> ScriptResult<Response> {
     send(host, Op::Read { key: "own".to_owned() }).await
 }
 
-async fn write(value: u64) -> ScriptResult<Response> {
+pub(super) async fn write(value: u64) -> ScriptResult<Response> {
     send("db:6379", Op::Write { key: "own".to_owned(), value }).await
 }
 
 /// Runs `script` on clean links, with these `changes` of the plan.
-fn run(
+pub(super) fn run(
     changes: Value,
     script: impl AsyncFn(Control) -> ScriptResult + Send + Sync + 'static,
 ) -> Report {
@@ -59,12 +59,12 @@ fn fault(for_ms: u64, what: Value) -> Value {
 }
 
 #[track_caller]
-fn assert_ends(report: &Report, verdict: Verdict, words: &str) {
+pub(super) fn assert_ends(report: &Report, verdict: Verdict, words: &str) {
     assert!(report.verdict == verdict && report.explanation.contains(words), "{report:?}");
 }
 
 /// What a read through each app comes to.
-async fn reads() -> [String; 2] {
+pub(super) async fn reads() -> [String; 2] {
     [read("app-1:80").await, read("app-2:80").await]
         .map(|result| result.map_or_else(|error| error.to_string(), |_| "ok".to_owned()))
 }

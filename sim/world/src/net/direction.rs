@@ -69,6 +69,14 @@ impl Direction {
         world::with(|w| w.stall(number, if self.is_reply { self.client } else { self.server }));
     }
 
+    /// Sends `bytes` in place of a write that the tap does not let pass.
+    pub fn send(self, bytes: Vec<u8>) {
+        if !bytes.is_empty() {
+            let sender = if self.is_reply { self.server } else { self.client };
+            world::with(|w| w.send_bytes(sender, bytes.into()));
+        }
+    }
+
     /// Sends `response` and the end of the stream in place of the server, as a proxy does. What
     /// both programs write from now on is lost.
     pub fn respond(self, response: &[u8]) {

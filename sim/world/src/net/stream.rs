@@ -318,7 +318,7 @@ fn gather(bufs: &[io::IoSlice<'_>], len: usize) -> Bytes {
 
 impl World {
     /// Sends `data`, unless a tap has just ended or muted the connection.
-    fn send_bytes(&mut self, id: ConnId, data: Bytes) {
+    pub(super) fn send_bytes(&mut self, id: ConnId, data: Bytes) {
         let Some(c) = self.net.connections.get_mut(id) else { return };
         if c.is_muted || c.state == State::Broken || c.out.fin != Fin::Open {
             return;

@@ -69,10 +69,10 @@ impl cpu::Main for Function {
 
 /// In the guest: passes `value` to the simulator, with the function that reads it there.
 pub(crate) fn observe<T: Data>(value: &T) {
-    fn receive<T: Data>(json: &[u8]) -> bool {
+    fn receive<T: Data>(json: &[u8]) -> u64 {
         let value: T = serde_json::from_slice(json).expect("an observation can be read again");
         starling_world::event::observe(|| value);
-        true
+        0
     }
     // SAFETY: it only reads a number.
     if unsafe { libc::getauxval(AT_RUN) } == 0 {
@@ -83,10 +83,10 @@ pub(crate) fn observe<T: Data>(value: &T) {
 }
 
 /// In the guest: has the simulator call its own copy of `receive`, and returns the result.
-pub(crate) fn call_simulator(receive: fn(&[u8]) -> bool, json: &[u8]) -> bool {
+pub(crate) fn call_simulator(receive: fn(&[u8]) -> u64, json: &[u8]) -> u64 {
     let distance = receive as *const () as u64 - own_start();
     // SAFETY: the simulator only reads the bytes.
-    unsafe { libc::syscall(OBSERVE as i64, distance, json.as_ptr(), json.len()) == 1 }
+    unsafe { libc::syscall(OBSERVE as i64, distance, json.as_ptr(), json.len()).max(0) as u64 }
 }
 
 /// In the simulator: takes what [`call_simulator`] passes.
@@ -94,9 +94,9 @@ pub(crate) fn observed(is_function: bool, distance: u64, json: &[u8]) -> Result 
     require(is_function, libc::ENOSYS)?;
     // SAFETY: the guest is a copy of this executable, so this is our own `receive`.
     let receive = unsafe {
-        std::mem::transmute::<usize, fn(&[u8]) -> bool>((own_start() + distance) as usize)
+        std::mem::transmute::<usize, fn(&[u8]) -> u64>((own_start() + distance) as usize)
     };
-    Ok(receive(json).into())
+    Ok(receive(json))
 }
 
 /// A place for a debugger's breakpoint: `path` has just been mapped at `start`, on `machine`.

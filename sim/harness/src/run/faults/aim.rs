@@ -6,9 +6,9 @@ use std::sync::Arc;
 use starling_world::aim::{self, Step as Taken};
 
 use super::Faults;
-use crate::plan::At;
 use crate::plan::aim::{Aim, Start, Step};
 use crate::report::Report;
+use crate::run::course::Onset;
 use crate::run::lock;
 
 impl Faults {
@@ -20,7 +20,7 @@ impl Faults {
         from_ns: u64,
         begin: impl FnOnce() + Send + 'static,
     ) {
-        let (machine, id) = (self.cluster.node_machine(aim.node), self.course().faults[place].id);
+        let (machine, id) = (self.cluster.node_machine(aim.node), self.entry(place).id);
         let nodes = self.cluster.stage().nodes.len() as u32;
         let mut watch = aim::Aim::new(id.into(), aim.count, move |taken| match aim.step {
             // That is the harness, which makes the folder of a server.
@@ -40,7 +40,7 @@ impl Faults {
         watch.watch(machine, move |words| {
             if !lock(&faults.state).over {
                 lock(&faults.state).hits.insert(id, words);
-                if let (At::Ms(ms), None) = (&faults.course().faults[place].at, aim.from) {
+                if let (Onset::Aim(ms, _), None) = (&faults.entry(place).onset, aim.from) {
                     let waited_ms = (starling_world::now() - from_ns) / 1_000_000;
                     lock(&faults.state).aimed_ms.push((id, ms + waited_ms));
                 }

@@ -3,7 +3,8 @@
 use crate::effect::{Disturbance, Effect, Fault, Target};
 use crate::machine::{Machine, NodeNo};
 use crate::plan::draw::Needs;
-use crate::plan::{FaultKind, Link};
+use crate::plan::{Cause, FaultKind, Link};
+use crate::run::course::{Harm, LinkFault};
 
 use super::Faults;
 
@@ -14,9 +15,19 @@ const DATAGRAM_LOSS_PPM_FREE: u32 = 10_000;
 const BOTH: [bool; 2] = [true, false];
 
 impl Faults {
+    /// The effects of the fault at `place`.
+    pub(super) fn effects_of(&self, place: usize) -> Vec<Fault> {
+        match &self.entry(place).what {
+            Harm::Cause(Cause::Common(kind)) => self.effects(kind),
+            Harm::Link(from, to, LinkFault::Cut) => vec![Effect::LinkCut.on_link(*from, *to)],
+            Harm::Link(from, to, _) => vec![Effect::LinkBad.on_link(*from, *to)],
+            Harm::Cause(Cause::Own { .. }) | Harm::Down(..) => Vec::new(),
+        }
+    }
+
     /// The effects of a fault of this kind. Those on single nodes that go down are logged as it
     /// happens.
-    pub(super) fn effects(&self, kind: &FaultKind) -> Vec<Fault> {
+    fn effects(&self, kind: &FaultKind) -> Vec<Fault> {
         match kind {
             FaultKind::Isolate { node, clients: true } => vec![Effect::Isolated.on(*node)],
             FaultKind::Partition { .. }
@@ -138,7 +149,7 @@ impl Faults {
 
     /// False for a fault that would hit nothing, such as a partition with all nodes on one side.
     pub(super) fn has_target(&self, place: usize) -> bool {
-        let has_step = self.course().steps[place].is_some();
+        let has_step = self.entry(place).step().is_some();
         let Some(kind) = self.common(place).filter(|_| !has_step) else { return true };
         let is_real = |fault: &Fault| !matches!(fault.at, Target::Link { from, to } if from == to);
         match kind.kind().row().needs {

@@ -1,13 +1,18 @@
 //! Sets every link to what the active faults make of it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use starling_world::link::{self, LinkSpec};
 
-use crate::machine::NodeNo;
+use crate::machine::{Machine, NodeNo};
 use crate::plan::FaultKind;
+use crate::run::course::{Harm, LinkFault};
 
 use super::Faults;
+
+/// No run is longer, so a longer delay makes no difference.
+const DELAY_MAX: Duration = Duration::from_secs(3_600);
 
 impl Faults {
     /// Sets every link to what the active faults make of it.
@@ -18,7 +23,7 @@ impl Faults {
             for kind in &active {
                 self.worsen(&mut spec, kind, from, to);
             }
-            link::set(self.cluster.node_machine(from), self.cluster.node_machine(to), spec);
+            self.set_link(from.into(), to.into(), spec);
         }
         for node in self.cluster.stage().node_numbers() {
             let [to, from] = [true, false].map(|is_to_clients| {
@@ -28,13 +33,51 @@ impl Faults {
                 }
                 spec
             });
-            let machine = self.cluster.node_machine(node);
             for client in self.cluster.stage().client_numbers() {
-                link::set(machine, self.cluster.client_machine(client), to);
-                link::set(self.cluster.client_machine(client), machine, from);
+                self.set_link(node.into(), client.into(), to);
+                self.set_link(client.into(), node.into(), from);
             }
         }
-        self.worsen_as_scripted();
+        self.worsen_single_links();
+    }
+
+    /// Adds a script's faults to links that have just been set. Of two delays, the longer counts.
+    fn worsen_single_links(&self) {
+        let mut delays = BTreeMap::new();
+        for (from, to, fault) in self.link_faults() {
+            let ends = (self.cluster.machine(from), self.cluster.machine(to));
+            match fault {
+                LinkFault::Cut => link::block(ends.0, ends.1, true),
+                LinkFault::Delay(extra) => {
+                    let longest: &mut Duration = delays.entry(ends).or_default();
+                    *longest = DELAY_MAX.min(*extra).max(*longest);
+                }
+                LinkFault::Hold | LinkFault::Drop(..) => {}
+            }
+        }
+        for ((from, to), extra) in delays {
+            link::update(from, to, |spec| {
+                spec.delay_min += extra;
+                spec.delay_max += extra;
+            });
+        }
+    }
+
+    /// Sets one link. It must go on holding its packets if a script says so.
+    fn set_link(&self, from: Machine, to: Machine, spec: LinkSpec) {
+        let hold = self.link_faults().contains(&(from, to, &LinkFault::Hold));
+        link::set(self.cluster.machine(from), self.cluster.machine(to), LinkSpec { hold, ..spec });
+    }
+
+    /// The active faults of single links.
+    pub(super) fn link_faults(&self) -> Vec<(Machine, Machine, &LinkFault)> {
+        let mut all = Vec::new();
+        for place in self.active_scripted() {
+            if let Harm::Link(from, to, fault) = &self.entry(place).what {
+                all.push((*from, *to, fault));
+            }
+        }
+        all
     }
 
     /// Sets the largest packet that reaches `node` from other nodes.

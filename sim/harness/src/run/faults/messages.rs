@@ -66,7 +66,7 @@ impl Overtaking {
 impl Faults {
     /// True if this module injects the fault at `place`.
     pub(super) fn hits_messages(&self, place: usize) -> bool {
-        let step = self.course().steps[place].as_ref();
+        let step = self.entry(place).step();
         self.common(place).map(FaultKind::kind).is_some_and(|kind| {
             OF_REQUESTS.contains(&kind)
                 || step.is_some_and(|step| step.fails || OF_MESSAGES.contains(&kind))
@@ -109,7 +109,7 @@ impl Faults {
     pub(super) fn hit(&self, place: usize, seen: &Seen, fate: &mut Fate) {
         let Some(kind) = self.common(place) else { return };
         let (gate, wait) = oneshot::channel();
-        let cuts = self.course().steps[place].as_ref().is_some_and(|step| step.cuts);
+        let cuts = self.entry(place).step().is_some_and(|step| step.cuts);
         match (kind, seen.direction) {
             (FaultKind::ConnectionReset { .. }, Some(direction)) if cuts => {
                 direction.reset_sender()
@@ -187,7 +187,8 @@ impl Faults {
     async fn duplicate(&self, place: usize, seen: &Seen) {
         let Some(request) = seen.repeatable.clone() else { return self.skip(place) };
         let is_together = seen.is_repeatable() && !seen.step.response;
-        let address = self.cluster.servers.address(host(COPIERS, place as u32 + 1));
+        let address =
+            self.cluster.servers.address(host(COPIERS, (place % usize::from(u16::MAX)) as u32 + 1));
         let (done, is_done) = oneshot::channel();
         machine::start(
             machine::add(&format!("copy.{place}.observer"), address),

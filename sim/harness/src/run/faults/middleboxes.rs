@@ -16,10 +16,8 @@ impl Faults {
         action: Option<Action>,
     ) {
         let Some(action) = action else { return middlebox::remove(place) };
-        let peers = self.peers(node, has_clients).into_iter().map(|peer| match peer {
-            Machine::Node(other) => self.cluster.node_machine(other),
-            Machine::Client(client) => self.cluster.client_machine(client),
-        });
+        let peers =
+            self.peers(node, has_clients).into_iter().map(|peer| self.cluster.machine(peer));
         middlebox::add(place, self.cluster.node_machine(node), peers.collect(), action);
     }
 

@@ -28,7 +28,7 @@ impl Faults {
     pub fn effects_so_far(&self) -> Vec<Disturbance> {
         let (state, end_ns) = (lock(&self.state), starling_world::now());
         let active = state.active.iter().flat_map(|(place, start_ns)| {
-            let effects = self.common(*place).into_iter().flat_map(|kind| self.effects(kind));
+            let effects = self.effects_of(*place).into_iter();
             effects.map(|fault| Disturbance { fault, start_ns: *start_ns, end_ns })
         });
         let held = state.held.iter().map(|(&(_, node), &(start_ns, death))| {
@@ -40,18 +40,15 @@ impl Faults {
 
     /// Notes that the fault at `place` could not do what it is for. The report counts that.
     pub fn skip(&self, place: usize) {
-        if lock(&self.state).record.skipped.insert(place) {
-            trace::add(
-                world::FaultSkipped { fault: world::FaultId(self.course().faults[place].id) }
-                    .pack(),
-            );
+        if place < super::FIRST_SCRIPTED && lock(&self.state).record.skipped.insert(place) {
+            trace::add(world::FaultSkipped { fault: world::FaultId(self.entry(place).id) }.pack());
         }
     }
 
     /// Counts the skipped faults in `report`. Returns the times of the others.
     pub(in crate::run) fn report_to(&self, report: &mut Report) -> Vec<Span> {
         let Record { ended, skipped } = &lock(&self.state).record;
-        let name = |place: &usize| self.course().faults[*place].what.name();
+        let name = |place: &usize| self.entry(*place).name();
         for place in skipped {
             *report.events.entry(format!("{SKIPPED}{}", name(place))).or_default() += 1;
         }

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -14,9 +13,8 @@ use starling_world::{time, trace};
 use tokio::sync::mpsc;
 
 use super::{Faults, Injection, OwnFaults};
-use crate::machine::Machine;
-use crate::plan::aim::{Aim, Start};
-use crate::plan::{At, Trigger};
+use crate::plan::Trigger;
+use crate::run::course::Onset;
 use crate::run::steps::Phase;
 use crate::run::{lock, sleep_until};
 
@@ -50,14 +48,12 @@ impl Faults {
     pub(in crate::run) fn early(self: &Arc<Self>) -> Early {
         let injection = Injection { faults: Arc::clone(self), own: None };
         let (tell, triggered) = mpsc::unbounded_channel();
-        for (place, aim) in
-            self.course().aims.iter().enumerate().filter(|(at, _)| self.has_target(*at))
-        {
-            if let Some(aim @ Aim { from: Some(Start::FirstStart), .. }) = aim {
-                self.watch_aim(place, *aim, 0, injection.starter(place, 0, tell.clone()));
+        for (place, fault) in self.planned().filter(|(place, _)| self.has_target(*place)) {
+            if let Onset::FirstStart(aim) = fault.onset {
+                self.watch_aim(place, aim, 0, injection.starter(place, 0, tell.clone()));
             }
         }
-        if self.course().has_steps_in_start {
+        if self.has_steps_in_start {
             injection.watch_steps(Phase::Start, tell.clone());
         }
         Early { scheduled: Scheduled { injection, tasks: Arc::default() }, tell, triggered }
@@ -109,22 +105,15 @@ impl Early {
             starling_world::aim::shield(faults.cluster.node_machine(node), false);
         }
         let at_ns = |ms: &u64| start_ns.saturating_add(ms.saturating_mul(1_000_000));
-        for (place, fault) in
-            faults.course().faults[..faults.course().first_outage].iter().enumerate()
-        {
-            match (&fault.at, faults.course().aims[place]) {
-                _ if !faults.has_target(place) || faults.course().steps[place].is_some() => {}
-                (_, Some(Aim { from: Some(Start::FirstStart), .. })) => {}
-                (At::Ms(ms), Some(aim)) => {
-                    faults.watch_aim(
-                        place,
-                        aim,
-                        at_ns(ms),
-                        injection.starter(place, 0, tell.clone()),
-                    );
+        for (place, fault) in faults.planned().filter(|(place, _)| faults.has_target(*place)) {
+            match &fault.onset {
+                Onset::Time(ms) => agenda.extend([(at_ns(ms), Step::Begin(place))]),
+                Onset::Event(trigger) => injection.watch(place, trigger, tell.clone()),
+                Onset::Aim(ms, aim) => {
+                    let begin = injection.starter(place, 0, tell.clone());
+                    faults.watch_aim(place, *aim, at_ns(ms), begin);
                 }
-                (At::Ms(ms), None) => agenda.extend([(at_ns(ms), Step::Begin(place))]),
-                (At::On(trigger), _) => injection.watch(place, trigger, tell.clone()),
+                Onset::FirstStart(_) | Onset::Step(_) | Onset::Outage | Onset::Call => {}
             }
         }
         injection.watch_steps(Phase::Plan, tell.clone());
@@ -142,10 +131,7 @@ impl Early {
 impl Injection {
     /// Tells the next step of the fault at `place` when its trigger fires.
     fn watch(&self, place: usize, trigger: &Trigger, tell: mpsc::UnboundedSender<Entry>) {
-        let machine = match trigger.machine {
-            Machine::Node(node) => self.faults.cluster.node_machine(node),
-            Machine::Client(client) => self.faults.cluster.client_machine(client),
-        };
+        let machine = self.faults.cluster.machine(trigger.machine);
         let starter = self.starter(place, trigger.after_us.saturating_mul(1_000), tell);
         trace::on(machine, trigger.event.clone().leak(), trigger.count, starter);
     }
@@ -205,8 +191,8 @@ impl Injection {
     }
 
     /// Plays a fault that has begun, and ends it in time.
-    async fn finish(self, place: usize) {
-        let over = Duration::from_millis(self.faults.course().faults[place].for_ms);
+    pub(super) async fn finish(self, place: usize) {
+        let over = Duration::from_millis(self.faults.entry(place).for_ms);
         if lock(&self.faults.state).refused.contains(&place) {
             return;
         }
@@ -231,7 +217,7 @@ impl Scheduled {
         lock(&self.tasks).drain(..).for_each(|task| task.abort());
         self.outages().for_each(|place| self.injection.begin(place));
         self.end_other_faults();
-        !self.outages().is_empty()
+        self.outages().next().is_some()
     }
 
     /// Ends all faults but the outages, and prevents those that have not begun.
@@ -240,7 +226,7 @@ impl Scheduled {
             task.abort();
         }
         lock(&self.injection.faults.state).over = true;
-        for place in 0..self.outages().start {
+        for (place, _) in self.injection.faults.planned().filter(|(_, one)| !one.is_outage()) {
             self.injection.end(place);
         }
     }
@@ -250,7 +236,7 @@ impl Scheduled {
         self.outages().for_each(|place| self.injection.end(place));
     }
 
-    fn outages(&self) -> Range<usize> {
-        self.injection.faults.course().first_outage..self.injection.faults.course().faults.len()
+    fn outages(&self) -> impl Iterator<Item = usize> {
+        self.injection.faults.planned().filter(|(_, one)| one.is_outage()).map(|(place, _)| place)
     }
 }

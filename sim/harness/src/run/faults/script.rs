@@ -33,7 +33,7 @@ impl Faults {
                 self.bring_up(place, *node);
             }
         } else if let FaultKind::RolledBackDisk { node, restarted } = what {
-            let third = Duration::from_millis(self.course().faults[place].for_ms / 3);
+            let third = Duration::from_millis(self.entry(place).for_ms / 3);
             self.roll_back(place, *node, *restarted, third).await;
         }
     }

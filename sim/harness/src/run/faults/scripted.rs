@@ -1,136 +1,133 @@
-//! The faults that a scripted test begins and ends. No plan has them.
+//! Lets a script begin and end faults, and wait for steps.
 //!
-//! They add to those of the plan, so the end of one never repairs what another still breaks.
+//! Its faults stand beside those of the plan, so the end of one never repairs what another still
+//! breaks. No limit leaves them out, and the report does not count them: the transcript has them.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
-use starling_world::link;
+use starling_world::system;
 
-use super::Faults;
-use crate::effect::{self, Disturbance, Effect};
-use crate::machine::{Machine, NodeNo};
-use crate::run::{Death, lock};
+use super::{FIRST_SCRIPTED, Faults, Injection};
+use crate::machine::Machine;
+use crate::plan::step::Step;
+use crate::run::course::{Entry, Harm, LinkFault, Onset};
+use crate::run::decode::names::name_of;
+use crate::run::lock;
 
-/// The place under which a script keeps nodes down.
-const PLACE: usize = usize::MAX;
-
-/// No run is longer, so a longer delay makes no difference.
-const DELAY_MAX: Duration = Duration::from_secs(3_600);
-
-/// What is wrong with one direction of a link.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum LinkFault {
-    Cut,
-    Delay(Duration),
+/// The steps that a script means.
+pub(crate) struct Pattern {
+    pub(crate) machines: Vec<Machine>,
+    /// The receivers. Empty: it is a call on a disk.
+    pub(crate) to: Vec<Machine>,
+    /// The first words of the name.
+    pub(crate) name: String,
+    pub(crate) response: bool,
 }
 
-/// The active faults of a script, each with its start.
+/// What a script does at a step. True if it has begun a fault.
+type Action = Box<dyn FnOnce(&Step) -> bool + Send>;
+
 #[derive(Default)]
-pub(super) struct Scripted {
-    links: BTreeMap<(Machine, Machine, LinkFault), u64>,
-    paused: BTreeMap<NodeNo, u64>,
+pub(super) struct State {
+    watches: Vec<(Pattern, Action)>,
+    /// The messages whose first writes were dropped.
+    dropped: BTreeSet<(Machine, Option<Machine>, String, bool, u64)>,
 }
 
 impl Faults {
-    /// Begins `fault` on each link from a first machine to a second one.
-    pub(crate) fn break_links(&self, links: &[(Machine, Machine)], fault: LinkFault) {
-        for (from, to) in links.iter().copied() {
-            lock(&self.state)
-                .scripted
-                .links
-                .entry((from, to, fault))
-                .or_insert_with(starling_world::now);
-        }
-        self.set_links();
+    /// Begins a fault now, and returns its place. With a `step`, that one is under way.
+    pub(crate) fn begin_scripted(
+        self: &Arc<Self>,
+        what: Harm,
+        for_ms: u64,
+        step: Option<Step>,
+    ) -> usize {
+        let onset = step.map_or(Onset::Call, Onset::Step);
+        let entry = Entry { id: u32::MAX, onset, for_ms, what, instead_of: None };
+        let place = FIRST_SCRIPTED + self.scripted.push(entry);
+        self.injection().begin(place);
+        place
     }
 
-    /// Ends the script's faults on the links that `is_repaired` picks.
-    pub(crate) fn repair_links(&self, is_repaired: impl Fn((Machine, Machine)) -> bool) {
-        let broken = std::mem::take(&mut lock(&self.state).scripted.links);
-        for ((from, to, fault), start_ns) in broken {
-            if is_repaired((from, to)) {
-                let effect =
-                    if fault == LinkFault::Cut { Effect::LinkCut } else { Effect::LinkBad };
-                self.log_since(effect.on_link(from, to), start_ns);
-            } else {
-                lock(&self.state).scripted.links.insert((from, to, fault), start_ns);
+    /// Plays the fault at `place`, and ends it when its time is over.
+    pub(crate) fn finish_scripted(
+        self: &Arc<Self>,
+        place: usize,
+    ) -> impl Future<Output = ()> + use<> {
+        self.injection().finish(place)
+    }
+
+    /// Ends the script's faults that `is_over` picks by their places and by what they do.
+    pub(crate) fn end_scripted(self: &Arc<Self>, is_over: impl Fn(usize, &Harm) -> bool) {
+        for place in self.active_scripted() {
+            if is_over(place, &self.entry(place).what) {
+                self.injection().end(place);
             }
         }
-        self.set_links();
     }
 
-    /// Adds the script's faults to links that have just been set. Of two delays, the longer counts.
-    pub(super) fn worsen_as_scripted(&self) {
-        let id = |machine| match machine {
-            Machine::Node(node) => self.cluster.node_machine(node),
-            Machine::Client(client) => self.cluster.client_machine(client),
-        };
-        let mut delays = BTreeMap::new();
-        let broken = lock(&self.state).scripted.links.clone();
-        for (from, to, fault) in broken.into_keys() {
-            match fault {
-                LinkFault::Cut => link::block(id(from), id(to), true),
-                LinkFault::Delay(extra) => delays.extend([((from, to), extra.min(DELAY_MAX))]),
-            }
-        }
-        for ((from, to), extra) in delays {
-            link::update(id(from), id(to), |spec| {
-                spec.delay_min += extra;
-                spec.delay_max += extra;
-            });
-        }
-    }
-
-    /// Keeps `node` down. One whose process is dead can still lose its power.
-    pub(crate) fn stop_node(&self, node: NodeNo, death: Death) {
-        if lock(&self.state).held.contains_key(&(PLACE, node)) {
-            self.cluster.hold_down(node, death);
-            self.cluster.release(node);
-        } else {
-            self.take_down(PLACE, node, death);
-        }
-        self.resume_node(node);
-    }
-
-    /// Starts `node` if only the script keeps it down.
-    pub(crate) fn start_node(&self, node: NodeNo) {
-        self.bring_up(PLACE, node);
-    }
-
-    pub(crate) fn pause_node(&self, node: NodeNo) {
-        lock(&self.state).scripted.paused.entry(node).or_insert_with(starling_world::now);
-        self.set_pause(node);
-    }
-
-    pub(crate) fn resume_node(&self, node: NodeNo) {
-        let Some(start_ns) = lock(&self.state).scripted.paused.remove(&node) else { return };
-        self.log_since(Effect::Paused.on(node), start_ns);
-        self.set_pause(node);
-    }
-
-    pub(super) fn is_paused_by_script(&self, node: NodeNo) -> bool {
-        lock(&self.state).scripted.paused.contains_key(&node)
-    }
-
-    /// Ends all faults of the script.
-    pub(crate) fn end_scripted(&self) {
-        self.repair_links(|_| true);
-        for node in self.cluster.stage().node_numbers() {
-            self.resume_node(node);
-            self.start_node(node);
-        }
+    /// Calls `action` at the next step that fits `pattern`.
+    pub(crate) fn at_step(&self, pattern: Pattern, action: Action) {
+        lock(&self.state).script.watches.push((pattern, action));
     }
 
     /// True if no fault of the plan has been active within the last `time`.
     pub(crate) fn is_calm_for(&self, time: Duration) -> bool {
         let (state, now_ns) = (lock(&self.state), starling_world::now());
         let mut ends_ns = state.record.ended.iter().map(|(_, _, end_ns)| end_ns);
-        state.active.is_empty()
+        state.active.range(..FIRST_SCRIPTED).next().is_none()
             && ends_ns.all(|end_ns| Duration::from_nanos(now_ns - end_ns) >= time)
     }
 
-    fn log_since(&self, fault: effect::Fault, start_ns: u64) {
-        self.log(Disturbance { fault, start_ns, end_ns: starling_world::now() });
+    /// The places of the script's faults that are active.
+    pub(super) fn active_scripted(&self) -> Vec<usize> {
+        lock(&self.state).active.range(FIRST_SCRIPTED..).map(|(place, _)| *place).collect()
     }
+
+    /// Does what a script has left for `step`. True if a fault has begun.
+    pub(super) fn tell_script(&self, step: &Step) -> bool {
+        let is_due = |(pattern, _): &mut (Pattern, Action)| {
+            let is_to = step.to.map_or(pattern.to.is_empty(), |to| pattern.to.contains(&to));
+            is_to
+                && pattern.machines.contains(&step.machine)
+                && is_called(step, &pattern.name, pattern.response)
+        };
+        let due = Vec::from_iter(lock(&self.state).script.watches.extract_if(.., is_due));
+        let mut has_fault = false;
+        for (_, action) in due {
+            has_fault |= action(step);
+        }
+        has_fault
+    }
+
+    /// True if a script drops the message `step`. Either all its writes are lost, or none.
+    pub(super) fn drops(&self, step: &Step) -> bool {
+        let is_dropped = self.link_faults().into_iter().any(|(from, to, fault)| {
+            (from, Some(to)) == (step.machine, step.to)
+                && matches!(fault, LinkFault::Drop(name, response) if is_called(step, name, *response))
+        });
+        let message = || (step.machine, step.to, step.name.clone(), step.response, step.count);
+        let dropped = &mut lock(&self.state).script.dropped;
+        if is_dropped && step.after_writes == 0 {
+            system::count("message_dropped");
+            dropped.insert(message());
+        }
+        !dropped.is_empty() && dropped.contains(&message())
+    }
+
+    fn injection(self: &Arc<Self>) -> Injection {
+        Injection { faults: Arc::clone(self), own: None }
+    }
+}
+
+/// True if one of the messages of `step` has a name that begins with these whole `words`.
+fn is_called(step: &Step, words: &str, response: bool) -> bool {
+    let words = name_of(words);
+    let fits = |name: &str| {
+        name.strip_prefix(&words)
+            .is_some_and(|rest| words.is_empty() || !rest.starts_with(char::is_alphanumeric))
+    };
+    step.response == response && step.name.split(" | ").any(fits)
 }

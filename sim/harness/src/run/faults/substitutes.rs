@@ -9,7 +9,7 @@ use crate::run::lock;
 impl Faults {
     /// Leaves out one fault of the pair to which the one at `place` belongs, if there is a pair.
     pub(super) fn choose_between(&self, place: usize) {
-        let mut pairs = self.course().substitutes.iter().copied();
+        let mut pairs = self.pairs();
         let Some((original, substitute)) = pairs.find(|pair| place == pair.0 || place == pair.1)
         else {
             return;
@@ -22,11 +22,16 @@ impl Faults {
 
     /// True if the other fault of its pair was chosen. `fits` has the choices so far.
     pub(super) fn has_given_way(&self, place: usize, fits: &BTreeMap<usize, bool>) -> bool {
-        self.course().substitutes.iter().any(|(original, substitute)| match fits.get(original) {
-            Some(true) => place == *substitute,
-            Some(false) => place == *original,
+        self.pairs().any(|(original, substitute)| match fits.get(&original) {
+            Some(true) => place == substitute,
+            Some(false) => place == original,
             None => false,
         })
+    }
+
+    /// The place of each fault that has a substitute, and the place of that.
+    fn pairs(&self) -> impl Iterator<Item = (usize, usize)> {
+        self.planned().filter_map(|(place, fault)| Some((fault.instead_of?, place)))
     }
 
     /// False if the run so far says that `what` would do nothing.

@@ -8,11 +8,12 @@ use starling_world::process::ProcessId;
 use starling_world::tap::{self, Action, Tap, Write};
 use starling_world::{machine, system, volume};
 
-use super::Faults;
 use super::messages::Fate;
+use super::{FIRST_SCRIPTED, Faults};
 use crate::machine::Machine;
 use crate::plan::FaultKind;
 use crate::plan::step::{Class, Keeps, Step};
+use crate::run::course::Entry;
 use crate::run::lock;
 use crate::run::steps::{Phase, Seen};
 
@@ -29,11 +30,26 @@ impl Faults {
         phase: Phase,
         begin: impl Fn(usize) + Send + Sync + 'static,
     ) {
-        let course = self.course();
-        if course.names_steps() || (0..course.faults.len()).any(|at| self.hits_messages(at)) {
-            lock(&self.cluster.steps).begin(&self.cluster, phase, course.is_trial);
-            tap::set(Arc::new(Watcher { faults: Arc::clone(self), begin }));
+        let is_needed =
+            |(place, fault): (usize, &Entry)| fault.step().is_some() || self.hits_messages(place);
+        if self.is_trial || self.planned().any(is_needed) {
+            lock(&self.cluster.steps).begin(&self.cluster, phase, self.is_trial);
+            self.set_tap(begin);
         }
+    }
+
+    /// Lets steps count from now on, unless they do. A script may wait for any.
+    pub(crate) fn follow_steps(self: &Arc<Self>) {
+        lock(&self.cluster.steps).resume(&self.cluster);
+        if !lock(&self.state).has_tap {
+            // No fault of the plan has a step.
+            self.set_tap(|_| {});
+        }
+    }
+
+    fn set_tap(self: &Arc<Self>, begin: impl Fn(usize) + Send + Sync + 'static) {
+        lock(&self.state).has_tap = true;
+        tap::set(Arc::new(Watcher { faults: Arc::clone(self), begin }));
     }
 
     /// Leaves nothing of the death at `step` to chance.
@@ -55,7 +71,7 @@ impl Faults {
     /// Ends a probe at `call`, if only the disk is left of what its fault has hit. That is so when
     /// the machine has just died, and when a task has ended.
     fn end_probe_at(&self, call: &tap::Call, has_fault: bool) {
-        let (Some(end), place) = (self.end_probe.get(), self.first.first_outage) else { return };
+        let (Some(end), Some(&place)) = (self.end_probe.get(), self.branch.get()) else { return };
         let Some(what) = self.common(place) else { return };
         let has_died = has_fault && !machine::is_running(call.machine);
         let has_ended = call.task.is_some()
@@ -77,12 +93,14 @@ impl<F: Fn(usize)> Watcher<F> {
     /// Lets faults act before a step, or after as many writes as `seen` says.
     fn reach(&self, seen: &Seen) -> Fate {
         let (faults, mut fate) = (&self.faults, Fate::default());
-        for (place, step) in faults.course().steps.iter().enumerate() {
+        fate.has_fault = faults.tell_script(&seen.step);
+        for place in faults.planned().map(|(place, _)| place).chain(faults.active_scripted()) {
+            let step = faults.entry(place).step();
             let is_due = match step {
                 Some(step) => step.is_at(&seen.step),
                 None => faults.is_waiting_for(place, seen),
             };
-            if is_due && step.is_some() {
+            if is_due && step.is_some() && place < FIRST_SCRIPTED {
                 (self.begin)(place);
                 lock(&faults.cluster.steps).note_fault();
                 fate.has_fault = true;
@@ -102,7 +120,14 @@ impl<F: Fn(usize) + Send + Sync> Tap for Watcher<F> {
         for seen in steps.iter().filter(|seen| seen.step.after_writes == 0) {
             is_lost |= self.reach(seen).is_lost;
         }
-        if !is_lost {
+        let dropped = Vec::from_iter(steps.iter().filter(|seen| self.faults.drops(&seen.step)));
+        if let Some(direction) = write.direction.filter(|_| !dropped.is_empty()) {
+            let is_kept = |at: &usize| {
+                !dropped.iter().flat_map(|seen| &seen.bytes).any(|own| own.contains(at))
+            };
+            direction
+                .send((0..write.bytes.len()).filter(is_kept).map(|at| write.bytes[at]).collect());
+        } else if !is_lost && dropped.is_empty() {
             send();
         }
         for mut seen in steps {

@@ -133,7 +133,9 @@ impl Log {
     /// Returns the place of the new step.
     pub(super) fn add(&mut self, stage: &Stage, seen: &Seen, entry: Entry) -> Option<usize> {
         let (step, place, now_ns) = (&seen.step, self.rows.len(), starling_world::now());
-        if place == STEPS_MAX {
+        if self.end_ns.is_some() {
+            return None;
+        } else if place == STEPS_MAX {
             self.dropped += 1;
             return None;
         }

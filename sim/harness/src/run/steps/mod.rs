@@ -8,6 +8,7 @@ mod positions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 use starling_world::process::MachineId;
@@ -117,6 +118,8 @@ pub(super) struct Seen {
     pub(super) call: Option<Call>,
     pub(super) direction: Option<Direction>,
     stream: u32,
+    /// Where its bytes are in the write under way.
+    pub(super) bytes: Vec<Range<usize>>,
     /// The repeatable request that it is, responds to, or falls into.
     pub(super) repeatable: Option<Arc<Repeatable>>,
     /// Its place in the log.
@@ -142,6 +145,19 @@ impl Steps {
             let machine = cluster.node_machine(node);
             self.old_changes.insert(machine, tap::disk_changes(machine));
         }
+    }
+
+    /// Lets steps count, unless they do. None is added to the log of a trial that has ended.
+    pub(super) fn resume(&mut self, cluster: &Cluster) {
+        if self.start_ns.is_none() {
+            self.begin(cluster, Phase::Plan, false);
+        }
+    }
+
+    /// The names of the steps that `machine` has taken, each once.
+    pub(crate) fn names_of(&self, machine: Machine) -> BTreeSet<String> {
+        let own = self.counts.keys().filter(|(from, ..)| *from == machine);
+        own.map(|(_, _, name, _)| name.clone()).collect()
     }
 
     /// No step counts until they [begin](Self::begin) again.
@@ -194,7 +210,7 @@ impl Steps {
         let mut conversation = self.take_conversation(direction.connection());
         let (reading, mut all) =
             (conversation.reader.read(direction.is_reply, write.bytes), Vec::new());
-        for Part { stream, is_first, label, operation } in parts::of(&reading, write.bytes) {
+        for Part { stream, is_first, label, operation, bytes } in parts::of(&reading, write.bytes) {
             if conversation.streams.len() == STREAMS_MAX {
                 conversation.streams.pop_first();
             }
@@ -219,7 +235,7 @@ impl Steps {
             if !direction.is_reply {
                 self.note_request(dialogue, &operation, write.bytes);
             }
-            all.extend(dialogue.last[side].clone());
+            all.extend(dialogue.last[side].clone().map(|seen| Seen { bytes, ..seen }));
         }
         self.conversations.insert(direction.connection(), conversation);
         all
@@ -339,7 +355,16 @@ impl Steps {
         };
         let request = self.latest_request(|request| request.repeatable.is_some());
         let repeatable = request.and_then(|request| request.repeatable.clone());
-        Seen { step, medium, call: None, direction: None, stream: 0, repeatable, place: None }
+        Seen {
+            step,
+            medium,
+            call: None,
+            direction: None,
+            stream: 0,
+            bytes: Vec::new(),
+            repeatable,
+            place: None,
+        }
     }
 
     /// Counts and logs a step of the machine `id`, unless no run could fork before it.

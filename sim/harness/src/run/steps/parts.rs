@@ -3,6 +3,8 @@
 //! All messages of one stream that begin in the same write are one step. In a protocol that no
 //! decoder knows, each write is a message, named by its first words or by its size.
 
+use std::ops::Range;
+
 use crate::report::steps::{Effect, Medium, Undecoded};
 use crate::run::decode::names::{NAME_CHARS_MAX, is_tls, name_of};
 use crate::run::decode::reader::{Reading, Rest};
@@ -17,6 +19,8 @@ pub(super) struct Part {
     pub(super) label: Label,
     /// See [`Frame::operation`].
     pub(super) operation: String,
+    /// Where its bytes are in the write.
+    pub(super) bytes: Vec<Range<usize>>,
 }
 
 /// A step in words.
@@ -80,7 +84,8 @@ pub(super) fn of(reading: &Reading, bytes: &[u8]) -> Vec<Part> {
     if !is_first {
         (label.text, label.effect) = (String::new(), Effect::Read);
     }
-    vec![Part { stream: 0, is_first, label, operation: String::new() }]
+    let bytes = std::iter::once(0..bytes.len()).collect();
+    vec![Part { stream: 0, is_first, label, operation: String::new(), bytes }]
 }
 
 const fn is_of_message(frame: &Frame) -> bool {
@@ -116,7 +121,20 @@ fn of_stream(reading: &Reading, stream: u32) -> Part {
     let label = Label { effect, ..Label::new(name, as_text(text.as_bytes()), medium) };
     // The message of the earlier bytes has begun as an unknown one, on the stream 0.
     let is_first = is_first == Some(true) && (reading.earlier_len == 0 || stream != 0);
-    Part { stream, is_first, label, operation }
+    Part { stream, is_first, label, operation, bytes: ranges(reading, stream) }
+}
+
+/// Where the messages of `stream` are in the write.
+fn ranges(reading: &Reading, stream: u32) -> Vec<Range<usize>> {
+    let (mut ranges, mut start) = (Vec::new(), 0_usize);
+    let in_write = |at: usize| at.saturating_sub(reading.earlier_len);
+    for frame in &reading.frames {
+        if frame.stream == stream && is_of_message(frame) {
+            ranges.push(in_write(start)..in_write(start + frame.len));
+        }
+        start += frame.len;
+    }
+    ranges
 }
 
 #[cfg(test)]

@@ -13,8 +13,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::orders::{Choice, Injected, NamedFault, When};
+use crate::machine::NodeNo;
+
 /// The pause between two looks at a condition.
 pub(crate) const LOOK: Duration = Duration::from_millis(100);
+
+/// The same for a step. A script that waits for one wants to act soon after it.
+const QUICK_LOOK: Duration = Duration::from_millis(5);
 
 /// The result of a [script](crate::Sim::script). `?` converts any error to it.
 pub type ScriptResult<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -35,11 +41,11 @@ type Sleep = fn(Duration) -> Pin<Box<dyn Future<Output = ()> + Send>>;
 /// is the script's own machine. A call with any other name panics, as does one that names no link.
 #[derive(Clone, Copy, Debug)]
 pub struct Control {
-    execute: fn(Command) -> bool,
+    execute: fn(Command) -> u64,
     sleep: Sleep,
 }
 
-/// An order to the harness, or a question that it answers with true or false.
+/// An order to the harness, or a question. The answer is a number, and 0 means no.
 #[derive(Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 #[expect(private_interfaces, reason = "other crates only pass it on")]
@@ -52,6 +58,23 @@ pub enum Command {
     Heal,
     /// Acts on the processes of nodes.
     Nodes(Action, String),
+    /// Drops each such message. No: it is no message between two machines.
+    Drop(When),
+    /// Injects the fault, if there is one, at the step or now. The answer is the number of this
+    /// order. No: the run cannot have that fault.
+    Order(Option<When>, Option<NamedFault>),
+    /// Ends the fault of an order, or takes the order back.
+    End(u64),
+    /// Has the step of this order come?
+    HasCome(u64),
+    /// Has its fault begun and ended?
+    IsOver(u64),
+    /// Ends the script, since the step of this order has not come within this time.
+    Missed(u64, Duration),
+    /// What is the number of the one node with this name?
+    Number(String),
+    /// Have the processes of these nodes ended?
+    AreDown(String),
     /// Adds a line to the transcript.
     Note(String),
     /// Ends the script, since this has not happened in time.
@@ -71,6 +94,8 @@ pub(crate) enum Change {
     Cut,
     CutOneWay,
     Delay(Duration),
+    Hold,
+    Release,
     Repair,
 }
 
@@ -78,6 +103,7 @@ pub(crate) enum Change {
 pub(crate) enum Action {
     Kill,
     PowerOff,
+    Stop,
     Restart,
     Pause,
     Resume,
@@ -86,7 +112,7 @@ pub(crate) enum Action {
 impl Control {
     /// A control that reaches the harness through `execute`, and waits with `sleep`.
     #[doc(hidden)]
-    pub fn new(execute: fn(Command) -> bool, sleep: Sleep) -> Self {
+    pub fn new(execute: fn(Command) -> u64, sleep: Sleep) -> Self {
         Self { execute, sleep }
     }
 
@@ -122,13 +148,35 @@ impl Control {
         ));
     }
 
-    /// Ends the cuts and delays between `one` and `other`.
+    /// Keeps the packets between `one` and `other` on their way, until they are
+    /// [released](Self::release).
+    #[track_caller]
+    pub fn hold(&self, one: &str, other: &str) {
+        self.change_links(Command::Link(Change::Hold, self.machines(one), self.machines(other)));
+    }
+
+    /// Delivers the packets that are [held](Self::hold) between `one` and `other`, and holds no more.
+    #[track_caller]
+    pub fn release(&self, one: &str, other: &str) {
+        self.change_links(Command::Link(Change::Release, self.machines(one), self.machines(other)));
+    }
+
+    /// Drops each message of this kind, and lets all others pass. On a connection it acts as a proxy
+    /// would that swallows the message. Requests that share one write are dropped together, unless
+    /// their protocol has streams.
+    #[track_caller]
+    pub fn drop_each(&self, message: When) {
+        self.check_names(&message);
+        assert!(self.send(Command::Drop(message)), "this names no message between two machines");
+    }
+
+    /// Ends the cuts, delays, holds and drops between `one` and `other`.
     #[track_caller]
     pub fn repair(&self, one: &str, other: &str) {
         self.change_links(Command::Link(Change::Repair, self.machines(one), self.machines(other)));
     }
 
-    /// Ends all cuts and delays. TCP may take seconds to send lost bytes again.
+    /// Ends all cuts, delays, holds and drops. TCP may take seconds to send lost bytes again.
     pub fn heal(&self) {
         self.send(Command::Heal);
     }
@@ -143,6 +191,19 @@ impl Control {
     #[track_caller]
     pub fn power_off(&self, nodes: &str) {
         self.send(Command::Nodes(Action::PowerOff, self.nodes(nodes)));
+    }
+
+    /// Asks processes to stop, as SIGTERM does, and waits until they have. One that takes longer
+    /// than its role [allows](crate::Role::stop_within) is killed.
+    #[track_caller]
+    pub fn stop(&self, nodes: &str) -> impl Future<Output = ()> + use<> {
+        let (control, nodes) = (*self, self.nodes(nodes));
+        async move {
+            control.send(Command::Nodes(Action::Stop, nodes.clone()));
+            while !control.send(Command::AreDown(nodes.clone())) {
+                control.sleep(QUICK_LOOK).await;
+            }
+        }
     }
 
     /// Starts new processes on the old disks, and waits until they are ready. Any that still run
@@ -170,13 +231,73 @@ impl Control {
         self.send(Command::Nodes(Action::Resume, self.nodes(nodes)));
     }
 
+    /// Begins a fault of any kind. It lasts until it is [ended](Self::end). A kind with several
+    /// steps, such as a deploy, ends with its last one.
+    ///
+    /// ```no_run
+    /// # use starling_harness::{Control, Fault, plan::FaultKind};
+    /// # fn script(control: Control) {
+    /// let full = control.inject(Fault::DiskFull.on("db"));
+    /// control.inject(FaultKind::ClockStep { node: control.node("app-2"), ms: -5_000 });
+    /// control.end(full);
+    /// # }
+    /// ```
+    #[track_caller]
+    pub fn inject(&self, fault: impl Into<NamedFault>) -> Injected {
+        Injected(self.order(None, Some(fault.into())))
+    }
+
+    /// Begins a fault exactly at the next such step. A fault of connections then hits only that
+    /// message. It is an error of the script if it ends, and the step has not come.
+    #[track_caller]
+    pub fn inject_at(&self, step: When, fault: impl Into<NamedFault>) -> Injected {
+        Injected(self.order(Some(step), Some(fault.into())))
+    }
+
+    /// Ends an injected fault. One whose step has not come will not begin.
+    pub fn end(&self, fault: Injected) {
+        self.send(Command::End(fault.0));
+    }
+
+    /// True if an injected fault has begun and ended.
+    pub fn is_over(&self, fault: Injected) -> bool {
+        self.send(Command::IsOver(fault.0))
+    }
+
+    /// Waits for the next such step, and notes it. Steps count from this call on, so the script can
+    /// cause one before it awaits the result. The run fails if that takes longer than `limit`.
+    #[track_caller]
+    pub fn wait_for(&self, step: When, limit: Duration) -> impl Future<Output = ()> + use<> {
+        let (control, words, order) = (*self, step.to_string(), self.order(Some(step), None));
+        async move {
+            let has_come = async {
+                while !control.send(Command::HasCome(order)) {
+                    control.sleep(QUICK_LOOK).await;
+                }
+            };
+            if control.is_in_time(limit, has_come).await {
+                return control.note(words);
+            }
+            control.send(Command::Missed(order, limit));
+            pending().await
+        }
+    }
+
+    /// The number by which a [`FaultKind`](crate::plan::FaultKind) names this node.
+    #[track_caller]
+    pub fn node(&self, name: &str) -> NodeNo {
+        let number = (self.execute)(Command::Number(self.nodes(name)));
+        assert!(number > 0, "{name:?} has several machines: name one, such as \"{name}-1\"");
+        NodeNo(number as u32)
+    }
+
     /// Lets simulated time pass.
     pub async fn sleep(&self, time: Duration) {
         (self.sleep)(time).await;
     }
 
     /// Repeats `holds` until it returns true, and then [notes](Self::note) `what`. The run fails if
-    /// that takes longer than `limit`. After a fault of `explore`, the limit begins again.
+    /// that takes longer than `limit`. After a fault of the plan, the limit begins again.
     pub async fn eventually(
         &self,
         what: &str,
@@ -227,8 +348,28 @@ impl Control {
         assert!(self.send(command), "this names no link: each side needs a machine of its own");
     }
 
+    #[track_caller]
+    fn order(&self, step: Option<When>, fault: Option<NamedFault>) -> u64 {
+        if let Some(step) = &step {
+            self.check_names(step);
+        }
+        if let Some(NamedFault { choice: Choice::Drawn(_, nodes), .. }) = &fault {
+            self.nodes(nodes);
+        }
+        let number = (self.execute)(Command::Order(step, fault));
+        assert!(number > 0, "this fault has a value that is impossible, or needs more machines");
+        number
+    }
+
+    #[track_caller]
+    fn check_names(&self, step: &When) {
+        for name in step.receivers().into_iter().chain([&*step.machines]) {
+            self.machines(name);
+        }
+    }
+
     fn send(&self, command: Command) -> bool {
-        (self.execute)(command)
+        (self.execute)(command) > 0
     }
 
     #[track_caller]

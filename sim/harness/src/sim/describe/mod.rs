@@ -7,6 +7,7 @@ pub(crate) mod control;
 pub(crate) mod downtime;
 pub(crate) mod faults;
 pub(crate) mod job;
+pub(crate) mod orders;
 pub(crate) mod recovery;
 pub(crate) mod role;
 #[cfg(madsim)]
@@ -57,6 +58,8 @@ pub struct Sim {
     pub(super) script: Option<AnyScript>,
     pub(crate) snapshot: Option<Snapshot>,
     pub(super) faults: Faults,
+    /// False while they are the usual ones by default.
+    has_chosen_faults: bool,
     pub(super) checks: Vec<AnyCheck>,
     pub(super) always: Vec<Assertion>,
     pub(super) sometimes: Vec<Assertion>,
@@ -89,6 +92,7 @@ impl Default for Sim {
             script: None,
             snapshot: None,
             faults: Faults::usual(),
+            has_chosen_faults: false,
             checks: Vec::new(),
             always: Vec::new(),
             sometimes: Vec::new(),
@@ -161,7 +165,8 @@ impl Sim {
     }
 
     /// Makes this a scripted test. `script` runs on a client's machine once all nodes are ready,
-    /// and the run ends with it. Seeds vary delays, schedules and lost writes, but draw no faults.
+    /// and the run ends with it. Seeds vary delays, schedules and lost writes. They also draw
+    /// faults, if the test names its [`faults`](Self::faults).
     ///
     /// ```no_run
     /// # async fn read(_: &str) -> std::io::Result<u32> { Ok(0) }
@@ -175,8 +180,8 @@ impl Sim {
     /// });
     /// ```
     ///
-    /// `explore` adds each of the [faults](Self::faults) at each step. A request may then fail, so
-    /// an error is exempt [for a while](Self::ready_within) after such a fault. A panic never is.
+    /// `explore` adds each fault at each step. Under a fault of a seed or of `explore`, a request may
+    /// fail. So an error is exempt [for a while](Self::ready_within) after one. A panic never is.
     ///
     /// # Panics
     /// If there is a script already.
@@ -201,7 +206,7 @@ impl Sim {
 
     /// Replaces the [usual](Faults::usual) faults.
     pub fn faults(&mut self, faults: Faults) {
-        self.faults = faults;
+        (self.faults, self.has_chosen_faults) = (faults, true);
     }
 
     /// Adds a check of the history of the clients.
@@ -367,6 +372,11 @@ impl Sim {
             assert!(!names[..at].contains(name), "two invariants are called {name}");
         }
         sim
+    }
+
+    /// False if seeds have no faults: none is allowed, or a script has not asked for any.
+    pub(super) fn draws_faults(&self) -> bool {
+        !self.faults.names().is_empty() && (self.script.is_none() || self.has_chosen_faults)
     }
 
     pub(super) fn shares_start(&self) -> bool {

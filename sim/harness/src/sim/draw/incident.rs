@@ -10,7 +10,7 @@ use crate::dice::{Dice, Die};
 use crate::machine::NodeNo;
 use crate::plan::draw::{self, Needs, Size};
 use crate::plan::rows::Fault;
-use crate::plan::{At, FaultKind};
+use crate::plan::{At, FaultKind, Stage};
 use crate::sim::describe::Sim;
 use crate::sim::describe::faults::DEPLOYS;
 
@@ -65,7 +65,7 @@ impl Mix<'_> {
         let kind = Fault::called(if rng.chance(70) { names[0] } else { rng.pick(&names) })?;
         let times = self.times(&mut rng, kind, self.stage.length.faults_ms > self.sim.usual_ms());
         let fault = |(at_ms, for_ms)| {
-            let what = self.on_role(&mut rng, kind, nodes, for_ms);
+            let what = on_role(&self.stage, &mut rng, kind, nodes, for_ms);
             Planned {
                 id: 0,
                 at: At::Ms(at_ms),
@@ -142,18 +142,25 @@ impl Mix<'_> {
         };
         vec![(at_ms, for_ms.max(least_ms(kind)))]
     }
+}
 
-    fn on_role(&self, rng: &mut Die, kind: Fault, nodes: &[NodeNo], for_ms: u64) -> FaultKind {
-        let (all, node) = (self.stage.node_numbers(), rng.pick(nodes));
-        let among = if kind.row().needs == Needs::Node { nodes } else { &all };
-        let mut what = draw::kind(rng, among, Size::of(&self.stage).zones, kind.name(), node);
-        if let FaultKind::FullRestart { order, pause_ms } = &mut what {
-            *pause_ms = for_ms / order.len() as u64;
-        } else if let FaultKind::Partition { side } = &mut what
-            && nodes != all
-        {
-            *side = if rng.chance(50) { nodes.to_vec() } else { vec![node] };
-        }
-        what
+/// A fault of this `kind` on one of `nodes`, or on all of them, that lasts so long.
+pub(crate) fn on_role(
+    stage: &Stage,
+    rng: &mut Die,
+    kind: Fault,
+    nodes: &[NodeNo],
+    for_ms: u64,
+) -> FaultKind {
+    let (all, node) = (stage.node_numbers(), rng.pick(nodes));
+    let among = if kind.row().needs == Needs::Node { nodes } else { &all };
+    let mut what = draw::kind(rng, among, Size::of(stage).zones, kind.name(), node);
+    if let FaultKind::FullRestart { order, pause_ms } = &mut what {
+        *pause_ms = for_ms / order.len() as u64;
+    } else if let FaultKind::Partition { side } = &mut what
+        && nodes != all
+    {
+        *side = if rng.chance(50) { nodes.to_vec() } else { vec![node] };
     }
+    what
 }

@@ -1,21 +1,21 @@
 //! Draws the plan of a [`Sim`] from a seed.
 
 pub(crate) mod aims;
-mod incident;
+pub(crate) mod incident;
 pub(crate) mod limits;
 pub(crate) mod load;
-mod mix;
+pub(crate) mod mix;
 pub(crate) mod races;
 pub(crate) mod script;
 mod substitutes;
 mod trial;
 
 use self::load::Load;
-use self::script::{JobRun, LastOperation, Node, Operation, Script};
+use self::script::{JobRun, LastOperation, Node, Operation, Script, Testing};
 use crate::dice::{Dice, Die};
 use crate::machine::ClientNo;
 use crate::plan::draw::{self, Size};
-use crate::plan::{DECODERS, Guards, Length, Links, Reseed, VERSION};
+use crate::plan::{At, DECODERS, Guards, Length, Links, Reseed, VERSION};
 use crate::sim::describe::Sim;
 use crate::sim::describe::clients::Clients;
 
@@ -23,6 +23,10 @@ const ZONES_MAX: u32 = 3;
 /// With their weights: the default of Linux, and the ticks of kernels without precise timers. Those
 /// make a program that polls with short sleeps much cheaper to run.
 const SLACKS_US: [(u64, u16); 3] = [(1, 50), (4, 1_000), (3, 4_000)];
+
+/// No plan knows how long a script takes: milliseconds, or the usual time for faults. So the faults
+/// of a seed come earlier by one of these factors.
+const SPEED_UPS: [u64; 5] = [1, 10, 100, 1_000, 10_000];
 
 /// The plan of `seed`, with the machines and the start of `trunk`.
 pub(crate) fn script(sim: &Sim, trunk: u64, seed: u64) -> Script {
@@ -85,6 +89,16 @@ pub(crate) fn empty(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Scr
 fn scripted(sim: &Sim, trunk: u64, seed: u64) -> Script {
     let mut plan = without_faults(sim, (trunk, seed), sim.usual_ms());
     plan.clients.push(ClientNo(plan.clients.len() as u32 + 1));
+    if sim.draws_faults() {
+        plan.faults = mix::faults(sim, &plan, seed);
+        plan.testing = Some(Testing::default());
+        let speed_up = Dice::new(seed).stream("script", 0, 0).pick(&SPEED_UPS);
+        for fault in &mut plan.faults {
+            if let At::Ms(at_ms) = &mut fault.at {
+                *at_ms /= speed_up;
+            }
+        }
+    }
     let limit_ms = sim.script_limit().as_millis() as u64;
     plan.length = Length { faults_ms: limit_ms, total_ms: limit_ms };
     plan

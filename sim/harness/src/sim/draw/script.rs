@@ -214,8 +214,8 @@ impl Script {
         if self.decoders > DECODERS {
             return Err(format!("`decoders` is {}, and this build has {DECODERS}", self.decoders));
         }
-        if self.testing.is_some() && !self.trial {
-            return Err("`testing` needs a `trial`".to_owned());
+        if self.testing.is_some() && !self.trial && sim.script.is_none() {
+            return Err("`testing` needs a `trial`, or a test with a script".to_owned());
         }
         if self.testing.is_some_and(|testing| testing.start && testing.warm) {
             return Err("`testing` has both `start` and `warm`: remove one".to_owned());

@@ -1,21 +1,27 @@
 //! Runs the script of a scripted test, and carries out its [commands](Command).
 
+mod orders;
+
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, Mutex, Weak};
 
-use starling_world::{event, system, task, time};
+use starling_world::{event, machine, system, task, time};
 use tokio::sync::mpsc;
 
+use self::orders::Orders;
 use super::Shared;
 use super::orchestrator::Orchestrator;
 use super::script_runs::Staged;
 use crate::machine::{Machine, NodeNo};
 use crate::output::plain;
+use crate::plan::{Cause, FaultKind};
 use crate::report::Finding;
-use crate::run::{Cluster, Death, Faults, LinkFault, lock};
+use crate::run::course::{Harm, LinkFault};
+use crate::run::{Cluster, Death, Faults, lock};
 use crate::sim::describe::control::{Action, Change, Command, Control, with_causes};
+use crate::sim::describe::orders::{Doing, When};
 
 /// The name by which a script knows its own machine, unless a role has it.
 const OWN_MACHINE: &str = "client";
@@ -53,10 +59,11 @@ struct Director {
     starting: Mutex<BTreeSet<NodeNo>>,
     last_line: Mutex<Option<String>>,
     end: mpsc::UnboundedSender<End>,
+    orders: Orders,
 }
 
-/// Carries out a command of the script that runs. Returns the answer, if it is a question.
-pub fn execute(command: Command) -> bool {
+/// Carries out a command of the script that runs. Returns its answer.
+pub fn execute(command: Command) -> u64 {
     DIRECTOR
         .with_borrow(Weak::upgrade)
         .expect("a `Control` works only while its script runs")
@@ -75,6 +82,7 @@ pub(super) async fn play<T>(
     check: impl FnOnce(End) -> T,
 ) -> T {
     let (end, mut ended) = mpsc::unbounded_channel();
+    let (orders, begun) = Orders::new();
     let director = Arc::new(Director {
         shared: Arc::clone(&staged.shared),
         cluster: Arc::clone(&staged.cluster),
@@ -83,7 +91,9 @@ pub(super) async fn play<T>(
         starting: Mutex::default(),
         last_line: Mutex::default(),
         end,
+        orders,
     });
+    director.faults.follow_steps();
     DIRECTOR.set(Arc::downgrade(&director));
     let (inside, script) = (Arc::clone(&director), Arc::clone(&staged.script));
     // As a local task, the script need not be `Send`.
@@ -94,7 +104,7 @@ pub(super) async fn play<T>(
             result = script(control()) => result,
         };
         let end = match result {
-            Ok(()) => End::Passed,
+            Ok(()) => inside.unmet_order().map_or(End::Passed, End::Error),
             Err(error) => {
                 let error = plain(with_causes(&*error).as_bytes());
                 let text = format!("it returns an error{}: {error}", inside.position());
@@ -104,10 +114,16 @@ pub(super) async fn play<T>(
         inside.end.send(end).ok();
     });
     let limit = director.shared.script_limit;
+    let until_end = async {
+        let mut end = None;
+        control().is_in_time(limit, async { end = ended.recv().await }).await;
+        end
+    };
     let end = tokio::select! {
         biased;
         () = stop => Some(End::Stopped),
-        end = time::timeout(limit, ended.recv()) => end.ok().flatten(),
+        never = director.play_faults(begun) => match never {},
+        end = until_end => end,
     };
     let result = check(end.unwrap_or_else(|| {
         End::Late(
@@ -118,7 +134,7 @@ pub(super) async fn play<T>(
             .into(),
         )
     }));
-    director.faults.end_scripted();
+    director.end_all();
     result
 }
 
@@ -128,23 +144,40 @@ impl Director {
         lock(&self.last_line).as_ref().map(|line| format!(" after \"{line}\"")).unwrap_or_default()
     }
 
-    fn execute(self: Arc<Self>, command: Command) -> bool {
+    fn execute(self: Arc<Self>, command: Command) -> u64 {
+        let mut is_so = true;
         match command {
-            Command::Link(change, one, other) => return self.change_links(change, &one, &other),
-            Command::Partition(side) => return self.partition(&side),
+            Command::Link(change, one, other) => is_so = self.change_links(change, &one, &other),
+            Command::Partition(side) => is_so = self.partition(&side),
+            Command::Drop(message) => is_so = self.drop_each(&message),
             Command::Heal => {
                 self.note("heal");
-                self.faults.repair_links(|_| true);
+                self.faults.end_scripted(|_, what| matches!(what, Harm::Link(..)));
             }
             Command::Nodes(action, name) => self.act(action, &name),
+            Command::Order(step, fault) => return self.order(step, fault).unwrap_or(0),
+            Command::End(order) => self.end_order(order),
+            Command::HasCome(order) => is_so = self.has_come(order),
+            Command::IsOver(order) => is_so = self.is_over(order),
+            Command::Missed(order, limit) => {
+                self.end.send(End::Late(self.missed(order, &format!("within {limit:?}")))).ok();
+            }
             Command::Note(text) => text.lines().for_each(|line| self.note(line)),
             Command::GiveUp(what) => drop(self.end.send(End::Late(plain(what.as_bytes()).into()))),
-            Command::AreMachines(name) => return !self.machines(&name).is_empty(),
-            Command::AreNodes(name) => return !self.nodes(&name).is_empty(),
-            Command::AreReady(name) => return lock(&self.starting).is_disjoint(&self.nodes(&name)),
-            Command::IsCalmFor(time) => return self.faults.is_calm_for(time),
+            Command::Number(name) => {
+                let nodes = self.nodes(&name);
+                return nodes.first().filter(|_| nodes.len() == 1).map_or(0, |node| node.0.into());
+            }
+            Command::AreMachines(name) => is_so = !self.machines(&name).is_empty(),
+            Command::AreNodes(name) => is_so = !self.nodes(&name).is_empty(),
+            Command::AreDown(name) => {
+                let is_running = |node| machine::is_running(self.cluster.node_machine(node));
+                is_so = !self.nodes(&name).into_iter().any(is_running);
+            }
+            Command::AreReady(name) => is_so = lock(&self.starting).is_disjoint(&self.nodes(&name)),
+            Command::IsCalmFor(time) => is_so = self.faults.is_calm_for(time),
         }
-        true
+        is_so.into()
     }
 
     fn change_links(&self, change: Change, one: &str, other: &str) -> bool {
@@ -159,14 +192,39 @@ impl Director {
             Change::Delay(extra) => {
                 (format!("delay {one} <-> {other} by {extra:?}"), Some(LinkFault::Delay(extra)))
             }
+            Change::Hold => (format!("hold {one} <-> {other}"), Some(LinkFault::Hold)),
+            Change::Release => (format!("release {one} <-> {other}"), None),
             Change::Repair => (format!("repair {one} <-> {other}"), None),
         };
         self.note(&line);
         match fault {
-            Some(fault) => self.faults.break_links(&links, fault),
-            None => self.faults.repair_links(|link| links.contains(&link)),
+            Some(fault) => self.break_links(&links, &fault),
+            None => self.faults.end_scripted(|_, what| {
+                matches!(what, Harm::Link(from, to, fault) if links.contains(&(*from, *to))
+                    && (change == Change::Repair || *fault == LinkFault::Hold))
+            }),
         }
         !links.is_empty()
+    }
+
+    fn drop_each(&self, message: &When) -> bool {
+        self.note(&format!("drop each time that {message}"));
+        let receivers = message.receivers().map(|name| self.machines(name)).unwrap_or_default();
+        let links = links_between(&self.machines(&message.machines), &receivers);
+        let is_response = matches!(message.doing, Doing::Response(_));
+        self.break_links(&links, &LinkFault::Drop(message.name.clone(), is_response));
+        !links.is_empty()
+    }
+
+    fn break_links(&self, links: &[(Machine, Machine)], fault: &LinkFault) {
+        for (from, to) in links {
+            self.begin(Harm::Link(*from, *to, fault.clone()));
+        }
+    }
+
+    /// Begins a fault that has no steps, and lasts until the script ends it.
+    fn begin(&self, what: Harm) {
+        self.faults.begin_scripted(what, u64::MAX, None);
     }
 
     fn partition(&self, names: &[String]) -> bool {
@@ -175,7 +233,7 @@ impl Director {
         let all = self.cluster.stage().node_numbers().into_iter().map(Machine::Node);
         let others = Vec::from_iter(all.filter(|node| !side.contains(node)));
         let links = [links_between(&side, &others), links_between(&others, &side)].concat();
-        self.faults.break_links(&links, LinkFault::Cut);
+        self.break_links(&links, &LinkFault::Cut);
         !links.is_empty()
     }
 
@@ -183,23 +241,35 @@ impl Director {
         let verb = match action {
             Action::Kill => "kill",
             Action::PowerOff => "power off",
+            Action::Stop => "stop",
             Action::Restart => "restart",
             Action::Pause => "pause",
             Action::Resume => "resume",
         };
         self.note(&format!("{verb} {name}"));
         for node in self.nodes(name) {
+            let pause = FaultKind::Pause { node };
             match action {
-                Action::Kill => self.faults.stop_node(node, Death::Kill),
-                Action::PowerOff => self.faults.stop_node(node, Death::Power),
-                Action::Restart => {
-                    self.faults.stop_node(node, Death::Kill);
-                    self.faults.start_node(node);
-                    lock(&self.starting).insert(node);
-                    task::spawn(Arc::clone(self).await_ready(node));
+                Action::Kill | Action::Restart => self.begin(Harm::Down(node, Death::Kill)),
+                Action::PowerOff => self.begin(Harm::Down(node, Death::Power)),
+                Action::Stop => {
+                    self.begin(Harm::Down(node, Death::Stop));
+                    let orchestrator = Arc::clone(&self.orchestrator);
+                    task::spawn(async move { orchestrator.await_stop(node).await });
                 }
-                Action::Pause => self.faults.pause_node(node),
-                Action::Resume => self.faults.resume_node(node),
+                Action::Pause => {
+                    self.begin(Harm::Cause(Cause::Common(pause)));
+                    continue;
+                }
+                Action::Resume => {}
+            }
+            self.faults.end_scripted(
+                |_, what| matches!(what, Harm::Cause(Cause::Common(own)) if *own == pause),
+            );
+            if matches!(action, Action::Restart) {
+                self.end_kills(node);
+                lock(&self.starting).insert(node);
+                task::spawn(Arc::clone(self).await_ready(node));
             }
         }
     }

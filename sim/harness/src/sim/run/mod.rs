@@ -102,8 +102,8 @@ pub(super) fn run(
         Extras { lead_ms: shared.start.as_ref().map_or(0, |start| start.lead_ms()), branch };
     let (inside, limits) = (Arc::clone(&shared), Limits::of(sim, plan));
     // HTTP/2 can only be read from the first bytes of a connection on, which may be in the start.
-    let follows_connections =
-        plan.decoders > 0 && sim.faults.names().contains(&Fault::HttpError.name());
+    let follows_connections = sim.script.is_some()
+        || plan.decoders > 0 && sim.faults.names().contains(&Fault::HttpError.name());
     let mut run = run::run_with(plan, extras, shared.clone(), (keeping, &[]), move |cluster, _| {
         equip(&inside, cluster);
         lock(&cluster.steps).decoding.edition = inside.plan().decoders;

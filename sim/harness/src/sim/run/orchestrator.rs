@@ -242,7 +242,8 @@ impl Orchestrator {
             note_disturbance();
         }
         event::observe(|| Step(format!("{name} is asked to stop")));
-        self.stop(node).await;
+        self.cluster.hold_down(node, Death::Stop);
+        self.await_stop(node).await;
         time::sleep(pause).await;
         if is_upgraded != self.state().upgraded.contains(&node) {
             self.state().upgraded.retain(|other| *other != node);
@@ -268,11 +269,11 @@ impl Orchestrator {
         }
     }
 
-    /// Asks `node` to stop, and kills it when it has run for too long since.
-    async fn stop(&self, node: NodeNo) {
+    /// Waits for `node`, which was asked to stop. Kills it when it has run for too long since.
+    pub(super) async fn await_stop(&self, node: NodeNo) {
         let (id, mut left) = (self.cluster.node_machine(node), self.shared.role(node).stop_within);
-        self.cluster.hold_down(node, Death::Stop);
-        while machine::is_running(id) {
+        let epoch = machine::epoch(id);
+        while machine::is_running(id) && machine::epoch(id) == epoch {
             if left.is_zero() {
                 machine::kill_process(id);
             } else if !machine::is_paused(id) {
