@@ -23,7 +23,7 @@ pub fn guarded_with<T>(run: impl FnOnce() -> (Report, T)) -> (Report, Option<T>)
     let noted = Arc::clone(&seen);
     let usual = Arc::new(panic::take_hook());
     let outer = Arc::clone(&usual);
-    let backtraces = std::env::var_os("RUST_BACKTRACE").is_some();
+    let backtraces = std::env::var_os("RUST_BACKTRACE").is_some_and(|style| style != "0");
     panic::set_hook(Box::new(move |info| {
         let failure = failure(info);
         let is_plain = failure.is_none();
