@@ -204,13 +204,7 @@ impl Store {
     }
 
     fn run_keeping(&self, plan: &Scenario, keeping: Keeping) -> (Report, Vec<String>) {
-        let keeping = match keeping {
-            Keeping::Nothing => run::Keeping::Nothing,
-            Keeping::Mutants => run::Keeping::Mutants,
-            Keeping::Trace => run::Keeping::Trace,
-            Keeping::TraceAndLogs => run::Keeping::TraceAndLogs,
-        };
-        let ended = run::run_version(plan, keeping, self.before.as_ref());
+        let ended = run::run_version(plan, keeping.into(), self.before.as_ref());
         (ended.report, ended.lines)
     }
 

@@ -248,7 +248,6 @@ impl FrameReader {
         }
     }
 
-    #[cfg(any(test, fuzzing))]
     pub(super) fn push(&mut self, bytes: &[u8]) {
         self.make_room();
         self.buf.extend_from_slice(bytes);

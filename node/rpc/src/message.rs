@@ -41,6 +41,8 @@ pub mod extension;
 #[doc(hidden)]
 pub mod floor;
 #[doc(hidden)]
+pub mod outline;
+#[doc(hidden)]
 pub mod register;
 mod report;
 pub mod ring;

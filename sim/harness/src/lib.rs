@@ -124,7 +124,7 @@ pub mod internal {
     #[cfg(madsim)]
     pub use crate::run::trial::{only_fault, pause_faults};
     pub use crate::sim::describe::clients::explain;
-    pub use crate::sim::describe::control::{Command, with_causes};
+    pub use crate::sim::describe::control::{AnyScript, Command, with_causes};
     pub use crate::sim::describe::job::Job;
     pub use crate::sim::describe::recovery::{FIRST_PROBE, Latest, Recovery};
     pub use crate::sim::describe::role::{FileSystem, Prepared};
@@ -132,7 +132,7 @@ pub mod internal {
     pub use crate::sim::describe::stated::{Demand, Stated};
     pub use crate::sim::draw::aims::aimed_faults;
     #[cfg(madsim)]
-    pub use crate::sim::run::director::execute;
+    pub use crate::sim::run::director::{End, Venue, execute, play};
     #[cfg(madsim)]
     pub use crate::sim::run::orchestrator::{is_disturbed, is_out_of_rotation, note_disturbance};
     pub use crate::summary::tolerated::KnownFailure;

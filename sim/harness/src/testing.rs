@@ -19,6 +19,7 @@ use serde_json::Value;
 use crate::cli::program::{ARGUMENTS, Program};
 use crate::cli::{self, USAGE};
 use crate::sim::describe::Sim;
+use crate::subject::Subject;
 use crate::text::WRONG_BUILD;
 use crate::{output, sweep};
 
@@ -42,6 +43,28 @@ const PROFILE: [&str; 9] = [
     "package.tracing-subscriber.opt-level=0",
 ];
 
+/// What the function of a [test](macro@crate::test) describes, such as a [`Sim`].
+pub trait Simulation: Subject + Sized {
+    /// The one that `describe` sets up.
+    fn from_description(describe: impl FnOnce(&mut Self)) -> Self;
+
+    /// Checks more, once its sweep has passed. It fails by panicking.
+    fn after_sweep(&self) {}
+}
+
+impl Simulation for Sim {
+    fn from_description(describe: impl FnOnce(&mut Self)) -> Self {
+        Self::described(describe)
+    }
+
+    #[cfg(madsim)]
+    fn after_sweep(&self) {
+        if let Some(check) = self.snapshot {
+            check(&self.transcript(1));
+        }
+    }
+}
+
 /// One simulation test.
 #[derive(Clone, Copy, Debug)]
 pub struct Test {
@@ -59,7 +82,12 @@ impl Test {
     /// # Panics
     /// If a run fails, or the simulation cannot be built.
     pub fn run(self, describe: impl FnOnce(&mut Sim)) {
-        let sim = Sim::described(describe);
+        self.run_any(describe);
+    }
+
+    /// The same for any kind of simulation.
+    pub fn run_any<S: Simulation>(self, describe: impl FnOnce(&mut S)) {
+        let sim = S::from_description(describe);
         let (target, name) = self.path.split_once("::").unwrap_or_default();
         let program = Program::Test(name.to_owned());
         let command = match (cfg!(madsim), std::env::var(STEP).as_deref()) {
@@ -122,20 +150,18 @@ impl Test {
 }
 
 /// Runs the command that this process was given, and ends the process with its exit code.
-fn execute(sim: &Sim, program: Program) -> ! {
+fn execute(sim: &impl Simulation, program: Program) -> ! {
     let line = std::env::var(ARGUMENTS).unwrap_or_default();
     let Some(words) = shlex::split(&line) else {
         output::notice(&format!("{ARGUMENTS} has a quote that is not closed: {line}"));
         std::process::exit(USAGE.into());
     };
-    #[cfg(madsim)]
-    let snapshot = sim.snapshot.filter(|_| words.first().is_some_and(|word| word == "sweep"));
+    let is_sweep = words.first().is_some_and(|word| word == "sweep");
     let words = std::iter::once(ARGUMENTS.to_owned()).chain(words).map(OsString::from);
     let code = sweep::single_threaded(|| cli::parse_and_execute(sim, program, words));
     let code = code.expect("a test can fork");
-    #[cfg(madsim)]
-    if let Some(check) = snapshot.filter(|_| code == 0) {
-        check(&sim.transcript(1));
+    if is_sweep && code == 0 {
+        sim.after_sweep();
     }
     std::process::exit(code.into())
 }

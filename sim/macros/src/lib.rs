@@ -33,7 +33,7 @@ pub fn test(arguments: TokenStream, item: TokenStream) -> TokenStream {
                 manifest_folder: ::core::env!("CARGO_MANIFEST_DIR"),
                 seeds: #seeds,
             }
-            .run(#name);
+            .run_any(#name);
         }
     };
     test.into()

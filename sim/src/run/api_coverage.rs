@@ -181,7 +181,7 @@ impl run::Workload for Fetch {
 fn openapi() -> Value {
     let mut plan = Scenario::from_json(include_str!("canonical.json")).unwrap();
     plan.faults.clear();
-    let processes = Processes::new(Arc::new(plan.clone()), Arc::new(Starling));
+    let processes = Processes::new(Arc::new(plan.clone()), Arc::new(Starling), None);
     let keeping = (starling_harness::subject::Keeping::Nothing, &[][..]);
     let fetched = run::run(&plan, processes.clone(), keeping, |machines, _| {
         Fetch(Cluster::build(machines, processes), Value::Null)

@@ -50,7 +50,7 @@ pub(super) struct Cluster {
     /// The keys of the plan.
     pub(super) keys: Arc<[String]>,
     pub(super) used_keys: Arc<UsedKeys>,
-    processes: Arc<Processes>,
+    pub(super) processes: Arc<Processes>,
     /// The machine of each fault that an operator has begun, by the fault's place in the plan.
     operators: Mutex<BTreeMap<usize, MachineId>>,
     /// The machines from which the ring is changed.

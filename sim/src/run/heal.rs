@@ -300,7 +300,7 @@ async fn hold_trees_against_data(plan: &Plan, cluster: &Cluster) -> Result<(), S
 }
 
 /// What a client would be shown of an encoded object.
-fn show(bytes: Option<&[u8]>, recorder: &Recorder) -> Result<Got, String> {
+pub(super) fn show(bytes: Option<&[u8]>, recorder: &Recorder) -> Result<Got, String> {
     let Some(bytes) = bytes else { return Ok(Got::default()) };
     let object = Object::decode(&mut Decoder::new(bytes))
         .map_err(|error| format!("what a replica holds is no object: {error}"))?;

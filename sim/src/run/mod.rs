@@ -22,6 +22,7 @@
 //! | `clients` | all that sends requests for keys |
 //! | `operator` | ring changes, recoveries, and questions about the status |
 //! | `evidence` | what is recorded for the oracle |
+//! | [`story`] | a run with a script |
 //! | `workload` | calls those in each phase above, with `core` and `heal` for the last ones |
 //!
 //! All of it runs inside the simulated world, on one thread. The locks are here because futures
@@ -40,6 +41,7 @@ mod evidence;
 mod extras;
 mod heal;
 mod operator;
+pub mod story;
 #[cfg(test)]
 mod tests;
 mod workload;
@@ -105,6 +107,17 @@ pub enum Keeping {
     TraceAndLogs,
 }
 
+impl From<subject::Keeping> for Keeping {
+    fn from(keeping: subject::Keeping) -> Self {
+        match keeping {
+            subject::Keeping::Nothing => Self::Nothing,
+            subject::Keeping::Mutants => Self::Mutants,
+            subject::Keeping::Trace => Self::Trace,
+            subject::Keeping::TraceAndLogs => Self::TraceAndLogs,
+        }
+    }
+}
+
 /// Runs `plan` with Starling's nodes and judges it.
 pub fn run(plan: &Plan, keeping: Keeping) -> Ended {
     run_scenario(&plan.clone().into(), keeping)
@@ -123,7 +136,7 @@ pub fn run_mixed(plan: &Plan, keeping: Keeping, before: &Boot) -> Ended {
 /// Runs `plan` with today's nodes, and with earlier ones if `before` boots them. A panic ends the
 /// run with the verdict `crash`.
 pub(crate) fn run_version(plan: &Scenario, keeping: Keeping, before: Option<&Boot>) -> Finished {
-    let Some(before) = before else { return execute(plan, keeping, Arc::new(Starling)) };
+    let Some(before) = before else { return execute(plan, keeping, Arc::new(Starling), None) };
     let reseed = plan.extras.reseed.clone();
     let mut plan = Scenario::from(plan.plan.clone());
     plan.extras.reseed = reseed;
@@ -131,12 +144,12 @@ pub(crate) fn run_version(plan: &Scenario, keeping: Keeping, before: Option<&Boo
     plan.operations.retain(|operation| !operation.is_renewal());
     // c791a8d loses keys when several directories are restored.
     plan.faults.retain(|fault| !matches!(fault.what, FaultKind::ClusterRestore { .. }));
-    execute(&plan, keeping, Arc::new(Mixed::new(plan.seed, Arc::clone(before))))
+    execute(&plan, keeping, Arc::new(Mixed::new(plan.seed, Arc::clone(before))), None)
 }
 
 /// Runs `plan` with `nodes` that answer as Starling's do.
 fn run_nodes(plan: &Scenario, keeping: Keeping, nodes: Arc<dyn Nodes>) -> Ended {
-    execute(plan, keeping, nodes).into_ended()
+    execute(plan, keeping, nodes, None).into_ended()
 }
 
 /// A run that is over and was judged.
@@ -201,14 +214,19 @@ impl Remains {
 static KINDS: LazyLock<Vec<&'static str>> = LazyLock::new(observe::kinds);
 
 /// Runs `plan` in a world of its own, and judges it.
-fn execute(plan: &Scenario, keeping: Keeping, nodes: Arc<dyn Nodes>) -> Finished {
+fn execute(
+    plan: &Scenario,
+    keeping: Keeping,
+    nodes: Arc<dyn Nodes>,
+    performer: Option<story::Performer>,
+) -> Finished {
     let kept = match keeping {
         Keeping::Nothing | Keeping::Pairs => (subject::Keeping::Nothing, &KINDS[..]),
         Keeping::Mutants => (subject::Keeping::Mutants, &KINDS[..]),
         Keeping::Trace => (subject::Keeping::Trace, &[][..]),
         Keeping::TraceAndLogs => (subject::Keeping::TraceAndLogs, &[][..]),
     };
-    let processes = Processes::new(Arc::new(plan.with_batches()), nodes);
+    let processes = Processes::new(Arc::new(plan.with_batches()), nodes, performer);
     let mut run =
         starling_harness::run::run(plan, processes.clone(), kept, move |machines, faults| {
             if keeping == Keeping::Trace {

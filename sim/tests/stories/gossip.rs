@@ -1,41 +1,117 @@
-//! Gossip tells a dead node from a broken link, and notices when the node is back.
+//! How nodes find out who is up.
 
-use starling_harness::Sim;
+use starling_sim::history::Health;
+use starling_sim::run::story::Story;
 
-use crate::store::{self, SECOND, status};
+use crate::SECOND;
 
-#[starling_harness::test(seeds = 20)]
-fn gossip_detects_a_dead_node(sim: &mut Sim) {
-    store::cluster(sim, 3);
-    sim.script(async |control| {
-        let both_see = async |wanted: &str| {
-            Ok(status("n-1", "n-3").await? == wanted && status("n-2", "n-3").await? == wanted)
-        };
-
-        // n-2 still hears n-3, and passes its heartbeats on.
-        control.cut("n-1", "n-3");
-        control.sleep(20 * SECOND).await;
-        let seen = status("n-1", "n-3").await?;
-        control.note(format!("after 20 s, n-1 sees n-3 as {seen}"));
-        assert_ne!(seen, "down");
-        control.heal();
-
-        // Without power, n-3 cannot even close its connections.
-        control.power_off("n-3");
-        control.eventually("both see n-3 as down", 15 * SECOND, || both_see("down")).await;
-        control.restart("n-3").await;
-        control.eventually("both see n-3 as up", 15 * SECOND, || both_see("up")).await;
+/// Without power, n3 cannot even close its connections. Two nodes must miss it before it is down.
+#[starling_harness::test(seeds = 3)]
+fn gossip_finds_a_dead_node_and_its_return(story: &mut Story) {
+    story.mutant("down-members-stay-down");
+    story.script(async |control, store| {
+        store.show(&["helper_asked", "member_suspect", "member_down", "member_restarted"]);
+        control.power_off("n3");
+        store.until_seen("n1", "n3", Health::Down).await;
+        control.restart("n3").await;
+        store.until_seen("n1", "n3", Health::Up).await;
         Ok(())
     });
-    sim.snapshot(|story| {
-        insta::assert_snapshot!(story, @r#"
-        cut n-1 <-> n-3
-        after 20 s, n-1 sees n-3 as "up"
-        heal
-        power off n-3
-        both see n-3 as down
-        restart n-3
-        both see n-3 as up
-        "#);
+    story.snapshot(|transcript| {
+        insta::assert_snapshot!(transcript, @"
+        power off n3
+          n2 asks n1 to ping n3
+          n1 asks n2 to ping n3
+          n2 suspects n3
+          n1 suspects n3
+          n1 takes n3 for down
+          n2 takes n3 for down
+        n1 sees n3 as Down
+        restart n3
+          n1 heard that n3 has restarted
+          n2 heard that n3 has restarted
+        n1 sees n3 as Up
+
+        With down-members-stay-down, the check failure-detection/up-after-healing fails.
+        ");
+    });
+}
+
+/// A node that hears nobody suspects all others. Its one report is not enough to call them down.
+#[starling_harness::test(seeds = 3)]
+fn one_suspicion_is_not_enough(story: &mut Story) {
+    story.mutant("one-report-means-down");
+    story.script(async |control, store| {
+        store.show(&["member_suspect", "member_down"]);
+        control.partition(&["n3"]);
+        store.until_seen("n1", "n3", Health::Down).await;
+        control.sleep(10 * SECOND).await;
+        assert_eq!(store.health("n3", "n1").await?, Health::Suspect);
+        Ok(())
+    });
+    story.snapshot(|transcript| {
+        insta::assert_snapshot!(transcript, @"
+        partition n3 from the others
+          n3 suspects n2
+          n2 suspects n3
+          n1 suspects n3
+          n1 takes n3 for down
+          n2 takes n3 for down
+        n1 sees n3 as Down
+          n3 suspects n1
+
+        With one-report-means-down, the story fails.
+        ");
+    });
+}
+
+/// A node that stops says so, and nobody has to wait for its silence.
+#[starling_harness::test(seeds = 3)]
+fn a_node_says_goodbye(story: &mut Story) {
+    story.mutant("goodbye-is-ignored");
+    story.script(async |control, store| {
+        store.show(&["member_stopped", "member_suspect"]);
+        control.stop("n3").await;
+        control.sleep(10 * SECOND).await;
+        assert_eq!(store.health("n1", "n3").await?, Health::Stopped);
+        Ok(())
+    });
+    story.snapshot(|transcript| {
+        insta::assert_snapshot!(transcript, @"
+        stop n3
+          n1 heard that n3 has stopped
+          n2 heard that n3 has stopped
+
+        With goodbye-is-ignored, the story fails.
+        ");
+    });
+}
+
+/// After its own pause, a node has heard nothing for long. It must not blame the others for that.
+#[starling_harness::test(seeds = 3)]
+fn a_node_notices_its_own_pause(story: &mut Story) {
+    story.mutant("own-pause-is-not-noticed");
+    story.script(async |control, store| {
+        control.sleep(10 * SECOND).await;
+        control.pause("n3");
+        control.sleep(10 * SECOND).await;
+        store.until_seen("n1", "n3", Health::Down).await;
+        store.show(&["pause_noticed", "member_suspect", "member_up"]);
+        control.resume("n3");
+        store.until_seen("n1", "n3", Health::Up).await;
+        Ok(())
+    });
+    story.snapshot(|transcript| {
+        insta::assert_snapshot!(transcript, @"
+        pause n3
+        n1 sees n3 as Down
+        resume n3
+          n3 notices that it was paused
+          n2 takes n3 for up
+          n1 takes n3 for up
+        n1 sees n3 as Up
+
+        With own-pause-is-not-noticed, the check failure-detection/own-pause-noticed fails.
+        ");
     });
 }

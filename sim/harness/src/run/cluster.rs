@@ -173,6 +173,11 @@ impl Cluster {
         &self.stage
     }
 
+    /// The time in which a node must be ready.
+    pub(crate) fn ready_within(&self) -> Duration {
+        self.servers.ready_within()
+    }
+
     /// All ordered pairs of different nodes.
     pub(super) fn node_pairs(&self) -> Vec<(NodeNo, NodeNo)> {
         let nodes = self.stage.node_numbers();

@@ -105,7 +105,7 @@ impl Ask {
 /// Starts every client of the plan. Each stops when the faults end.
 pub(crate) fn start_all(
     plan: &Arc<Scenario>,
-    cluster: &Cluster,
+    cluster: &Arc<Cluster>,
     recorder: &Arc<Recorder>,
     start_ns: u64,
 ) -> mpsc::UnboundedReceiver<ClientNo> {
@@ -113,8 +113,14 @@ pub(crate) fn start_all(
     for client in plan.client_numbers() {
         let session = Session::new(plan, cluster, recorder, client);
         let done = done.clone();
+        let is_last = client.index() + 1 == plan.clients.len();
+        let (performer, own) =
+            (cluster.processes.performer.clone().filter(|_| is_last), Arc::clone(cluster));
         machine::start(cluster.client_machine(client), move || async move {
-            session.run(start_ns).await;
+            match performer {
+                Some(perform) => perform(own, session).await,
+                None => session.run(start_ns).await,
+            }
             // An error says that the harness has given up waiting.
             done.send(client).ok();
         });

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use starling::client::Request;
+use starling_harness::internal::Detector;
 use starling_harness::run::{BoxFuture, Probe, Servers, address};
 use starling_world::time::Instant;
 use tokio::sync::mpsc;
@@ -15,11 +16,14 @@ use super::nodes::{Nodes, Question, Site};
 use crate::machine::NodeNo;
 use crate::plan::Scenario;
 use crate::run::lock;
+use crate::run::story::{self, Performer};
 
 /// The processes of the nodes of one run.
 pub(crate) struct Processes {
     pub(crate) plan: Arc<Scenario>,
     pub(crate) nodes: Arc<dyn Nodes>,
+    /// Only a story has one.
+    pub(crate) performer: Option<Performer>,
     /// The nodes that have had a process.
     started: Mutex<BTreeSet<NodeNo>>,
     /// Where each running process takes questions.
@@ -27,8 +31,18 @@ pub(crate) struct Processes {
 }
 
 impl Processes {
-    pub(crate) fn new(plan: Arc<Scenario>, nodes: Arc<dyn Nodes>) -> Arc<Self> {
-        Arc::new(Self { plan, nodes, questions: Mutex::default(), started: Mutex::default() })
+    pub(crate) fn new(
+        plan: Arc<Scenario>,
+        nodes: Arc<dyn Nodes>,
+        performer: Option<Performer>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            plan,
+            nodes,
+            performer,
+            questions: Mutex::default(),
+            started: Mutex::default(),
+        })
     }
 
     /// Sends `question` to the process of `node`. False: none runs.
@@ -54,6 +68,10 @@ impl Servers for Processes {
 
     fn down(&self, node: NodeNo) {
         lock(&self.questions).remove(&node);
+    }
+
+    fn detector(&self) -> Option<Detector> {
+        Some(story::detect)
     }
 
     fn probe(&self, node: NodeNo) -> Box<dyn Probe> {

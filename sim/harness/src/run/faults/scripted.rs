@@ -15,6 +15,7 @@ use crate::plan::step::Step;
 use crate::run::course::{Entry, Harm, LinkFault, Onset};
 use crate::run::decode::names::name_of;
 use crate::run::lock;
+use crate::run::steps::Seen;
 
 /// The steps that a script means.
 pub(crate) struct Pattern {
@@ -26,8 +27,18 @@ pub(crate) struct Pattern {
     pub(crate) response: bool,
 }
 
-/// What a script does at a step. True if it has begun a fault.
-type Action = Box<dyn FnOnce(&Step) -> bool + Send>;
+/// What a script does at a step. It gets the step, and what that says with all its values.
+type Action = Box<dyn Fn(&Step, &str) -> Reaction + Send>;
+
+/// What an [`Action`] has done.
+#[derive(PartialEq, Eq)]
+pub(crate) enum Reaction {
+    Done,
+    /// It has begun a fault.
+    Fault,
+    /// It wants the next such step too.
+    Again,
+}
 
 #[derive(Default)]
 pub(super) struct State {
@@ -87,7 +98,10 @@ impl Faults {
     }
 
     /// Does what a script has left for `step`. True if a fault has begun.
-    pub(super) fn tell_script(&self, step: &Step) -> bool {
+    pub(super) fn tell_script(&self, Seen { step, text, .. }: &Seen) -> bool {
+        if step.after_writes > 0 {
+            return false;
+        }
         let is_due = |(pattern, _): &mut (Pattern, Action)| {
             let is_to = step.to.map_or(pattern.to.is_empty(), |to| pattern.to.contains(&to));
             is_to
@@ -96,18 +110,27 @@ impl Faults {
         };
         let due = Vec::from_iter(lock(&self.state).script.watches.extract_if(.., is_due));
         let mut has_fault = false;
-        for (_, action) in due {
-            has_fault |= action(step);
+        for (pattern, action) in due {
+            match action(step, text) {
+                Reaction::Done => {}
+                Reaction::Fault => has_fault = true,
+                Reaction::Again => self.at_step(pattern, action),
+            }
         }
         has_fault
     }
 
-    /// True if a script drops the message `step`. Either all its writes are lost, or none.
-    pub(super) fn drops(&self, step: &Step) -> bool {
-        let is_dropped = self.link_faults().into_iter().any(|(from, to, fault)| {
+    /// True while a script drops messages like `step`.
+    pub(crate) fn is_dropping(&self, step: &Step) -> bool {
+        self.link_faults().into_iter().any(|(from, to, fault)| {
             (from, Some(to)) == (step.machine, step.to)
                 && matches!(fault, LinkFault::Drop(name, response) if is_called(step, name, *response))
-        });
+        })
+    }
+
+    /// True if this write of the message `step` is lost. Either all its writes are, or none.
+    pub(super) fn drops(&self, step: &Step) -> bool {
+        let is_dropped = self.is_dropping(step);
         let message = || (step.machine, step.to, step.name.clone(), step.response, step.count);
         let dropped = &mut lock(&self.state).script.dropped;
         if is_dropped && step.after_writes == 0 {

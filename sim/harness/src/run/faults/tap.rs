@@ -93,7 +93,7 @@ impl<F: Fn(usize)> Watcher<F> {
     /// Lets faults act before a step, or after as many writes as `seen` says.
     fn reach(&self, seen: &Seen) -> Fate {
         let (faults, mut fate) = (&self.faults, Fate::default());
-        fate.has_fault = faults.tell_script(&seen.step);
+        fate.has_fault = faults.tell_script(seen);
         for place in faults.planned().map(|(place, _)| place).chain(faults.active_scripted()) {
             let step = faults.entry(place).step();
             let is_due = match step {

@@ -113,6 +113,8 @@ pub(super) struct Repeatable {
 pub(super) struct Seen {
     /// Its `after_writes` counts the writes before this one.
     pub(super) step: Step,
+    /// What it says, with its values.
+    pub(super) text: String,
     pub(super) medium: Medium,
     /// `None`: it is a message.
     pub(super) call: Option<Call>,
@@ -357,6 +359,7 @@ impl Steps {
         let repeatable = request.and_then(|request| request.repeatable.clone());
         Seen {
             step,
+            text: label.text.clone(),
             medium,
             call: None,
             direction: None,

@@ -26,7 +26,7 @@ const QUICK_LOOK: Duration = Duration::from_millis(5);
 pub type ScriptResult<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// A script of any type.
-pub(crate) type AnyScript =
+pub type AnyScript =
     Arc<dyn Fn(Control) -> Pin<Box<dyn Future<Output = ScriptResult>>> + Send + Sync>;
 
 /// Checks the transcript of a script.
@@ -63,6 +63,8 @@ pub enum Command {
     /// Injects the fault, if there is one, at the step or now. The answer is the number of this
     /// order. No: the run cannot have that fault.
     Order(Option<When>, Option<NamedFault>),
+    /// Notes each such message and its response. The answer is the number of this order.
+    Show(When),
     /// Ends the fault of an order, or takes the order back.
     End(u64),
     /// Has the step of this order come?
@@ -155,15 +157,16 @@ impl Control {
         self.change_links(Command::Link(Change::Hold, self.machines(one), self.machines(other)));
     }
 
-    /// Delivers the packets that are [held](Self::hold) between `one` and `other`, and holds no more.
+    /// Delivers the packets that are [held](Self::hold) between `one` and `other`, and holds no
+    /// more.
     #[track_caller]
     pub fn release(&self, one: &str, other: &str) {
         self.change_links(Command::Link(Change::Release, self.machines(one), self.machines(other)));
     }
 
-    /// Drops each message of this kind, and lets all others pass. On a connection it acts as a proxy
-    /// would that swallows the message. Requests that share one write are dropped together, unless
-    /// their protocol has streams.
+    /// Drops each message of this kind, and lets all others pass. On a connection it acts as a
+    /// proxy would that swallows the message. Requests that share one write are dropped together,
+    /// unless their protocol has streams.
     #[track_caller]
     pub fn drop_each(&self, message: When) {
         self.check_names(&message);
@@ -252,6 +255,15 @@ impl Control {
     #[track_caller]
     pub fn inject_at(&self, step: When, fault: impl Into<NamedFault>) -> Injected {
         Injected(self.order(Some(step), Some(fault.into())))
+    }
+
+    /// Adds each such message and its response to the [snapshot](crate::Sim::snapshot), until that
+    /// is [ended](Self::end).
+    #[track_caller]
+    pub fn show(&self, message: When) -> Injected {
+        self.check_names(&message);
+        assert!(message.receivers().is_some(), "only messages can be shown");
+        Injected((self.execute)(Command::Show(message)))
     }
 
     /// Ends an injected fault. One whose step has not come will not begin.

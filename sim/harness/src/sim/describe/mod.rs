@@ -180,8 +180,9 @@ impl Sim {
     /// });
     /// ```
     ///
-    /// `explore` adds each fault at each step. Under a fault of a seed or of `explore`, a request may
-    /// fail. So an error is exempt [for a while](Self::ready_within) after one. A panic never is.
+    /// `explore` adds each fault at each step. Under a fault of a seed or of `explore`, a request
+    /// may fail. So an error is exempt [for a while](Self::ready_within) after one. A panic never
+    /// is.
     ///
     /// # Panics
     /// If there is a script already.

@@ -6,21 +6,21 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
 
 use starling_world::{event, machine, system, task, time};
 use tokio::sync::mpsc;
 
 use self::orders::Orders;
-use super::Shared;
-use super::orchestrator::Orchestrator;
-use super::script_runs::Staged;
-use crate::machine::{Machine, NodeNo};
+use super::orchestrator::await_stop;
+use crate::machine::{ClientNo, Machine, NodeNo};
 use crate::output::plain;
 use crate::plan::{Cause, FaultKind};
 use crate::report::Finding;
+use crate::report::finding::Attempted;
 use crate::run::course::{Harm, LinkFault};
-use crate::run::{Cluster, Death, Faults, lock};
-use crate::sim::describe::control::{Action, Change, Command, Control, with_causes};
+use crate::run::{BoxFuture, Cluster, Death, Faults, lock};
+use crate::sim::describe::control::{Action, AnyScript, Change, Command, Control, with_causes};
 use crate::sim::describe::orders::{Doing, When};
 
 /// The name by which a script knows its own machine, unless a role has it.
@@ -40,21 +40,49 @@ impl fmt::Debug for Line {
     }
 }
 
+/// What a script needs to know of the system whose faults it controls.
+pub trait Venue: Send + Sync + 'static {
+    /// The name that stands for `node` and the others of its role.
+    fn role(&self, node: NodeNo) -> &str;
+
+    /// The client on whose machine the script runs.
+    fn client(&self) -> ClientNo;
+
+    /// What the values of injected faults follow from.
+    fn seed(&self) -> u64;
+
+    /// The time in which the script must end.
+    fn limit(&self) -> Duration;
+
+    /// The time that `node` has when it is asked to stop.
+    fn stop_within(&self, node: NodeNo) -> Duration;
+
+    /// Waits until `node` is ready. It need not end by itself.
+    fn until_ready(&self, node: NodeNo) -> BoxFuture<'_, Attempted>;
+
+    /// True if the script may run again, so that it must not outlast its end.
+    fn may_repeat(&self) -> bool {
+        false
+    }
+}
+
 /// How a script has ended.
-pub(super) enum End {
+#[derive(Debug)]
+pub enum End {
+    /// It has returned `Ok`.
     Passed,
     /// The harness has ended it.
     Stopped,
+    /// It has returned an error.
     Error(Finding),
     /// This has not happened in time.
     Late(Finding),
 }
 
 struct Director {
-    shared: Arc<Shared>,
+    venue: Arc<dyn Venue>,
     cluster: Arc<Cluster>,
     faults: Arc<Faults>,
-    orchestrator: Arc<Orchestrator>,
     /// The nodes that have not been ready since their restart.
     starting: Mutex<BTreeSet<NodeNo>>,
     last_line: Mutex<Option<String>>,
@@ -76,18 +104,19 @@ fn control() -> Control {
 
 /// Runs the script once on the calling machine, until it ends or `stop` does. `check` gets its end,
 /// and then the script's faults end.
-pub(super) async fn play<T>(
-    staged: &Staged,
+pub async fn play<T>(
+    script: AnyScript,
+    venue: Arc<dyn Venue>,
+    cluster: &Arc<Cluster>,
     stop: impl Future<Output = ()>,
     check: impl FnOnce(End) -> T,
 ) -> T {
     let (end, mut ended) = mpsc::unbounded_channel();
     let (orders, begun) = Orders::new();
     let director = Arc::new(Director {
-        shared: Arc::clone(&staged.shared),
-        cluster: Arc::clone(&staged.cluster),
-        faults: staged.faults(),
-        orchestrator: Arc::clone(&staged.orchestrator),
+        venue,
+        cluster: Arc::clone(cluster),
+        faults: lock(&cluster.faults).upgrade().expect("the driver keeps the faults"),
         starting: Mutex::default(),
         last_line: Mutex::default(),
         end,
@@ -95,12 +124,12 @@ pub(super) async fn play<T>(
     });
     director.faults.follow_steps();
     DIRECTOR.set(Arc::downgrade(&director));
-    let (inside, script) = (Arc::clone(&director), Arc::clone(&staged.script));
+    let inside = Arc::clone(&director);
     // As a local task, the script need not be `Send`.
     system::spawn_local(async move {
         let result = tokio::select! {
             biased;
-            () = inside.end.closed(), if inside.shared.relay.get().is_some() => return,
+            () = inside.end.closed(), if inside.venue.may_repeat() => return,
             result = script(control()) => result,
         };
         let end = match result {
@@ -113,7 +142,7 @@ pub(super) async fn play<T>(
         };
         inside.end.send(end).ok();
     });
-    let limit = director.shared.script_limit;
+    let limit = director.venue.limit();
     let until_end = async {
         let mut end = None;
         control().is_in_time(limit, async { end = ended.recv().await }).await;
@@ -156,6 +185,7 @@ impl Director {
             }
             Command::Nodes(action, name) => self.act(action, &name),
             Command::Order(step, fault) => return self.order(step, fault).unwrap_or(0),
+            Command::Show(message) => return self.show(message),
             Command::End(order) => self.end_order(order),
             Command::HasCome(order) => is_so = self.has_come(order),
             Command::IsOver(order) => is_so = self.is_over(order),
@@ -254,8 +284,10 @@ impl Director {
                 Action::PowerOff => self.begin(Harm::Down(node, Death::Power)),
                 Action::Stop => {
                     self.begin(Harm::Down(node, Death::Stop));
-                    let orchestrator = Arc::clone(&self.orchestrator);
-                    task::spawn(async move { orchestrator.await_stop(node).await });
+                    task::spawn(await_stop(
+                        self.cluster.node_machine(node),
+                        self.venue.stop_within(node),
+                    ));
                 }
                 Action::Pause => {
                     self.begin(Harm::Cause(Cause::Common(pause)));
@@ -275,8 +307,8 @@ impl Director {
     }
 
     async fn await_ready(self: Arc<Self>, node: NodeNo) {
-        let ready = self.orchestrator.until_ready(node);
-        if control().is_in_time(self.shared.ready_within, ready).await {
+        let ready = self.venue.until_ready(node);
+        if control().is_in_time(self.cluster.ready_within(), ready).await {
             lock(&self.starting).remove(&node);
         } else {
             let complaint = self.cluster.complaint(node, "the script has restarted it");
@@ -294,7 +326,7 @@ impl Director {
     fn nodes(&self, name: &str) -> BTreeSet<NodeNo> {
         let stage = self.cluster.stage();
         let is_named = |node: &NodeNo| {
-            self.shared.role(*node).name == name || stage.nodes[node.index()].name == name
+            self.venue.role(*node) == name || stage.nodes[node.index()].name == name
         };
         stage.node_numbers().into_iter().filter(is_named).collect()
     }
@@ -302,7 +334,7 @@ impl Director {
     fn machines(&self, name: &str) -> Vec<Machine> {
         let mut machines = Vec::from_iter(self.nodes(name).into_iter().map(Machine::Node));
         if machines.is_empty() && name == OWN_MACHINE {
-            machines.extend(self.shared.plan().clients.last().copied().map(Machine::Client));
+            machines.push(Machine::Client(self.venue.client()));
         }
         machines
     }

@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use starling_world::process::MachineId;
 use starling_world::time::Instant;
 use starling_world::{event, machine, system, task, time};
 use tokio::sync::{mpsc, oneshot};
@@ -243,7 +244,7 @@ impl Orchestrator {
         }
         event::observe(|| Step(format!("{name} is asked to stop")));
         self.cluster.hold_down(node, Death::Stop);
-        self.await_stop(node).await;
+        await_stop(self.cluster.node_machine(node), self.shared.role(node).stop_within).await;
         time::sleep(pause).await;
         if is_upgraded != self.state().upgraded.contains(&node) {
             self.state().upgraded.retain(|other| *other != node);
@@ -266,20 +267,6 @@ impl Orchestrator {
             (lock(&self.shared.calls).len(), time::now() + Duration::from_secs(2));
         while lock(&self.shared.calls).len() == known && time::now() < deadline {
             time::sleep(Duration::from_millis(1)).await;
-        }
-    }
-
-    /// Waits for `node`, which was asked to stop. Kills it when it has run for too long since.
-    pub(super) async fn await_stop(&self, node: NodeNo) {
-        let (id, mut left) = (self.cluster.node_machine(node), self.shared.role(node).stop_within);
-        let epoch = machine::epoch(id);
-        while machine::is_running(id) && machine::epoch(id) == epoch {
-            if left.is_zero() {
-                machine::kill_process(id);
-            } else if !machine::is_paused(id) {
-                left = left.saturating_sub(LOOK);
-            }
-            time::sleep(LOOK).await;
         }
     }
 
@@ -325,5 +312,19 @@ impl Orchestrator {
         let work = Box::pin(async move { drop(done.send(work.await)) });
         lock(&self.helpers).entry(number).or_insert_with(add).send(work).ok();
         result.await.expect("a helper is never stopped")
+    }
+}
+
+/// Waits for the process of `id`, which was asked to stop. Kills it when it has run for `left`
+/// since.
+pub(super) async fn await_stop(id: MachineId, mut left: Duration) {
+    let epoch = machine::epoch(id);
+    while machine::is_running(id) && machine::epoch(id) == epoch {
+        if left.is_zero() {
+            machine::kill_process(id);
+        } else if !machine::is_paused(id) {
+            left = left.saturating_sub(LOOK);
+        }
+        time::sleep(LOOK).await;
     }
 }

@@ -9,20 +9,22 @@
 
 use std::future::pending;
 use std::sync::Arc;
+use std::time::Duration;
 
 use starling_world::net::divert;
 use starling_world::{event, process, time};
 
 use super::Shared;
-use super::director::{End, play};
+use super::director::{End, Venue, play};
 use super::orchestrator::Orchestrator;
 use super::relay::resend::Backoff;
 use super::relay::round::{Handling, Round};
 use super::work::RETRY_PAUSE;
+use crate::machine::{ClientNo, NodeNo};
 use crate::report::Finding;
 use crate::report::finding::Attempted;
 use crate::report::steps::Doubt;
-use crate::run::{Cluster, Faults, lock};
+use crate::run::{BoxFuture, Cluster, Faults, lock};
 use crate::sim::describe::control::AnyScript;
 use crate::sim::describe::stated::{Demand, Stated};
 
@@ -32,6 +34,7 @@ const CHECK: &str = "script";
 const STOPS_MAX: usize = 16;
 
 /// A script, and the run in which it plays.
+#[derive(Clone)]
 pub(super) struct Staged {
     pub(super) script: AnyScript,
     pub(super) shared: Arc<Shared>,
@@ -44,10 +47,9 @@ impl Staged {
     pub(super) async fn direct(self) -> Attempted {
         let is_calm = || self.faults().is_calm_for(self.shared.ready_within);
         let Some(relay) = self.shared.relay.get() else {
-            return play(&self, pending(), |end| {
-                state(end, (!is_calm()).then_some(Doubt::Disturbed))
-            })
-            .await;
+            return self
+                .play(pending(), |end| state(end, (!is_calm()).then_some(Doubt::Disturbed)))
+                .await;
         };
         let (end, round) = self.play_relayed(Handling::Nothing).await;
         let may_be_exempt = matches!(end, End::Error(_)) && !is_calm();
@@ -111,13 +113,47 @@ impl Staged {
         let round = relay.new_round(handling);
         divert::mark_machine(machine, Some(round.mark));
         let stop = async { *round.stopped.wait().await };
-        let end = relay.record(&round, false, play(self, stop, |end| end)).await;
+        let end = relay.record(&round, false, self.play(stop, |end| end)).await;
         divert::mark_machine(machine, None);
         (end, round)
     }
 
-    pub(super) fn faults(&self) -> Arc<Faults> {
+    async fn play<T>(&self, stop: impl Future<Output = ()>, check: impl FnOnce(End) -> T) -> T {
+        play(Arc::clone(&self.script), Arc::new(self.clone()), &self.cluster, stop, check).await
+    }
+
+    fn faults(&self) -> Arc<Faults> {
         lock(&self.cluster.faults).upgrade().expect("the driver keeps the faults")
+    }
+}
+
+impl Venue for Staged {
+    fn role(&self, node: NodeNo) -> &str {
+        &self.shared.role(node).name
+    }
+
+    fn client(&self) -> ClientNo {
+        *self.shared.plan().clients.last().expect("the plan was checked")
+    }
+
+    fn seed(&self) -> u64 {
+        self.shared.clients_seed()
+    }
+
+    fn limit(&self) -> Duration {
+        self.shared.script_limit
+    }
+
+    fn stop_within(&self, node: NodeNo) -> Duration {
+        self.shared.role(node).stop_within
+    }
+
+    fn until_ready(&self, node: NodeNo) -> BoxFuture<'_, Attempted> {
+        Box::pin(self.orchestrator.until_ready(node))
+    }
+
+    fn may_repeat(&self) -> bool {
+        self.shared.relay.get().is_some()
     }
 }
 

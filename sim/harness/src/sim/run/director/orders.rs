@@ -6,12 +6,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use starling_world::task::{self, JoinHandle};
-use starling_world::trace;
+use starling_world::{event, trace};
 use tokio::sync::mpsc;
 
-use super::Director;
+use super::{Director, Line};
 use crate::dice::Dice;
-use crate::machine::NodeNo;
+use crate::machine::{Machine, NodeNo};
+use crate::output::plain;
 use crate::plan::draw::Size;
 use crate::plan::rows::Fault;
 use crate::plan::step::{OF_MESSAGES, Step};
@@ -19,7 +20,7 @@ use crate::plan::{Cause, FaultKind};
 use crate::report::Finding;
 use crate::run::course::Harm;
 use crate::run::lock;
-use crate::run::scripted::Pattern;
+use crate::run::scripted::{Pattern, Reaction};
 use crate::sim::describe::orders::{Choice, Doing, NamedFault, When};
 use crate::sim::draw::incident::on_role;
 use crate::sim::draw::mix::KILLS;
@@ -31,6 +32,7 @@ const UNTIL_ENDED: Duration = Duration::from_secs(86_400);
 const IN_STEPS: Duration = Duration::from_secs(15);
 /// The most that a finding says of the steps that have come.
 const NAMES_CHARS_MAX: usize = 400;
+const MESSAGE_CHARS_MAX: usize = 100;
 
 /// The orders of one run of a script. Their numbers count from 1.
 pub(super) struct Orders {
@@ -45,6 +47,8 @@ struct Order {
     /// With its length.
     fault: Option<(FaultKind, Duration)>,
     state: State,
+    /// What its fault does, once that has begun.
+    words: String,
     /// What plays its fault.
     task: Option<JoinHandle<()>>,
 }
@@ -61,6 +65,13 @@ impl Orders {
     pub(super) fn new() -> (Self, mpsc::UnboundedReceiver<u64>) {
         let (begun, receiver) = mpsc::unbounded_channel();
         (Self { all: Mutex::default(), begun }, receiver)
+    }
+
+    /// Returns the number of the new order.
+    fn add(&self, step: Option<When>, fault: Option<(FaultKind, Duration)>) -> u64 {
+        let all = &mut lock(&self.all);
+        all.push(Order { step, fault, state: State::Waiting, words: String::new(), task: None });
+        all.len() as u64
     }
 
     /// # Panics
@@ -86,8 +97,7 @@ impl Director {
             Some(fault) => Some(self.resolve(fault, number)?),
             None => None,
         };
-        let order = Order { step: step.clone(), fault, state: State::Waiting, task: None };
-        lock(&self.orders.all).push(order);
+        self.orders.add(step.clone(), fault);
         let director = Arc::downgrade(self);
         let come =
             move |step: Option<&Step>| director.upgrade().is_some_and(|own| own.come(number, step));
@@ -95,20 +105,64 @@ impl Director {
             come(None);
             return Some(number);
         };
-        let machines = self.machines(&step.machines);
         if matches!(step.doing, Doing::Event) {
+            let machines = self.machines(&step.machines);
             let name: &'static str = step.name.leak();
             for machine in machines {
                 let come = come.clone();
                 trace::on(self.cluster.machine(machine), name, 1, move || _ = come(None));
             }
         } else {
-            let to = step.receivers().map(|name| self.machines(name)).unwrap_or_default();
-            let response = matches!(step.doing, Doing::Response(_));
-            let pattern = Pattern { machines, to, name: step.name, response };
-            self.faults.at_step(pattern, Box::new(move |step| come(Some(step))));
+            let react = move |step: &Step, _: &str| {
+                if come(Some(step)) { Reaction::Fault } else { Reaction::Done }
+            };
+            self.faults.at_step(self.pattern(&step), Box::new(react));
         }
         Some(number)
+    }
+
+    /// Adds each such `message` and its response to the transcript. Returns the number of the
+    /// order.
+    pub(super) fn show(self: &Arc<Self>, message: When) -> u64 {
+        let asked = self.pattern(&message);
+        let (machines, to) = (asked.to.clone(), asked.machines.clone());
+        let answered = Pattern { machines, to, name: asked.name.clone(), response: true };
+        let number = self.orders.add(Some(message), None);
+        for pattern in [asked, answered] {
+            let director = Arc::downgrade(self);
+            let react = move |step: &Step, text: &str| {
+                let is_on = |own: &Arc<Self>| {
+                    own.orders.with(number, |order| order.state == State::Waiting)
+                };
+                let Some(director) = director.upgrade().filter(is_on) else {
+                    return Reaction::Done;
+                };
+                director.note_message(step, text);
+                Reaction::Again
+            };
+            self.faults.at_step(pattern, Box::new(react));
+        }
+        number
+    }
+
+    fn note_message(&self, step: &Step, text: &str) {
+        let name = |machine: Machine| match machine {
+            Machine::Node(node) => self.cluster.stage().machine_name(node.0),
+            Machine::Client(client) => client.to_string(),
+        };
+        let (from, to) = (name(step.machine), step.to.map(name).unwrap_or_default());
+        let fate = if self.faults.is_dropping(step) { " (dropped)" } else { "" };
+        let text = shorten(&plain(text.as_bytes()), MESSAGE_CHARS_MAX);
+        event::observe(|| Line(format!("  {from} -> {to}: {text}{fate}")));
+    }
+
+    fn pattern(&self, step: &When) -> Pattern {
+        Pattern {
+            machines: self.machines(&step.machines),
+            to: step.receivers().map(|name| self.machines(name)).unwrap_or_default(),
+            name: step.name.clone(),
+            response: matches!(step.doing, Doing::Response(_)),
+        }
     }
 
     /// Gives `fault` all its values, and its length.
@@ -122,7 +176,7 @@ impl Director {
             Choice::Exact(what) => what.clone(),
             Choice::Drawn(name, nodes) => {
                 let kind = Fault::called(Size::of(stage).kinds_for(name).ok()?[0])?;
-                let mut rng = Dice::new(self.shared.clients_seed()).stream("script", number, 0);
+                let mut rng = Dice::new(self.venue.seed()).stream("script", number, 0);
                 let nodes = Vec::from_iter(self.nodes(nodes));
                 on_role(stage, &mut rng, kind, &nodes, length_of(kind).as_millis() as u64)
             }
@@ -142,12 +196,17 @@ impl Director {
             order.fault.clone().filter(|_| is_due).map(|fault| (order.step.clone(), fault))
         });
         let Some((when, (what, length))) = due else { return false };
-        let words = Cause::Common(what.clone()).words(self.cluster.stage());
-        self.note(&when.map_or(format!("inject: {words}"), |when| format!("when {when}: {words}")));
         let step = step.filter(|step| step.to.is_some() || !OF_MESSAGES.contains(&what.kind()));
+        let of_message = step.filter(|_| OF_MESSAGES.contains(&what.kind()));
+        let words = Cause::Common(what.clone()).words_at(of_message, self.cluster.stage());
+        match when.filter(|_| of_message.is_none()) {
+            Some(when) => self.note(&format!("when {when}: {words}")),
+            None => self.note(&format!("inject: {words}")),
+        }
         let what = Harm::Cause(Cause::Common(what));
         let place = self.faults.begin_scripted(what, length.as_millis() as u64, step.cloned());
-        self.orders.with(number, |order| order.state = State::Come(Some(place)));
+        self.orders
+            .with(number, |order| (order.state, order.words) = (State::Come(Some(place)), words));
         // An error says that the script has ended.
         self.orders.begun.send(number).ok();
         true
@@ -166,10 +225,8 @@ impl Director {
     }
 
     pub(super) fn end_order(&self, number: u64) {
-        if let Some((what, _)) = self.orders.with(number, |order| order.fault.clone())
-            && self.place_of(number).is_some_and(|place| self.faults.is_active(place))
-        {
-            self.note(&format!("end: {}", Cause::Common(what).words(self.cluster.stage())));
+        if self.place_of(number).is_some_and(|place| self.faults.is_active(place)) {
+            self.note(&format!("end: {}", self.orders.with(number, |order| order.words.clone())));
         }
         self.withdraw(number);
     }
@@ -243,6 +300,6 @@ impl Director {
             let names = shorten(&Vec::from_iter(names).join(", "), NAMES_CHARS_MAX);
             text += &format!(". The steps of {} were: {names}", step.machines);
         }
-        Finding::new(crate::output::plain(text.as_bytes()))
+        Finding::new(plain(text.as_bytes()))
     }
 }

@@ -2,7 +2,7 @@
 
 use starling_harness::Sim;
 
-use crate::store::{self, SECOND, put, stored};
+use super::store::{self, SECOND, put, stored};
 
 const NODES: [&str; 3] = ["n-1", "n-2", "n-3"];
 

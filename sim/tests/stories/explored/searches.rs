@@ -6,7 +6,7 @@ use std::process::Command;
 fn each_story_finds_a_planted_bug() {
     for (story, mutant, cause) in [
         ("a_hint_is_handed_off", "restart-forgets-hints", "left: 0"),
-        ("replicas_converge", "copy-overwrites", "eggs and milk\" does not hold"),
+        ("explored::partition", "copy-overwrites", "eggs and milk\" does not hold"),
         ("gossip_detects", "down-members-stay-down", "as up\" does not hold"),
     ] {
         let folder = tempfile::tempdir().unwrap();
@@ -23,7 +23,7 @@ fn each_story_finds_a_planted_bug() {
 fn each_story_holds_with_each_fault_at_each_step() {
     let folder = tempfile::tempdir().unwrap();
     let mut test = Command::new(std::env::current_exe().unwrap());
-    test.args(["--skip", "each_story", "--nocapture"]).current_dir(&folder);
+    test.args(["explored::", "--skip", "each_story", "--nocapture"]).current_dir(&folder);
     let output = test.env("STARLING_SIM", "explore").output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     let verdicts: Vec<&str> = text.lines().filter(|line| line.ends_with("; none fails")).collect();
