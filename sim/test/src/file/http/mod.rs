@@ -1,11 +1,11 @@
 //! The templates of an HTTP workload: its login, and the requests of each operation.
 
-mod request;
+pub(crate) mod request;
 pub(crate) mod selector;
 
 use std::collections::BTreeMap;
 
-pub(crate) use self::request::{Body, Template};
+pub(crate) use self::request::Template;
 use self::request::{Role, statuses};
 use super::Read;
 use super::node::Node;
