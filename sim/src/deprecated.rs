@@ -5,6 +5,7 @@
 #![expect(non_upper_case_globals, reason = "these constants were variants")]
 
 pub(crate) mod mutants;
+pub(crate) mod plan;
 pub(crate) mod sweep;
 
 #[deprecated = "use `measure::detectors`"]

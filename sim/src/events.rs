@@ -13,7 +13,7 @@ use starling_events::{Names, Role};
 
 use crate::history::{KeyIndex, KeyInfo};
 use crate::machine::NodeNo;
-use crate::plan::Plan;
+use crate::plan::{ClusterPlan, Plan};
 
 pub(crate) use starling::domain::event as node;
 pub(crate) use starling_events::{match_event, world};
@@ -81,6 +81,10 @@ pub struct Words {
 impl Words {
     /// The words of the nodes of `plan` and of `keys`.
     pub fn new(plan: &Plan, keys: &[KeyInfo]) -> Self {
+        Self::of(&plan.whole(), keys)
+    }
+
+    pub(crate) fn of(plan: &ClusterPlan, keys: &[KeyInfo]) -> Self {
         let word = |node: NodeNo| node::Member::named(&node.to_string()).0;
         let nodes = plan.node_numbers().into_iter().map(|n| (word(n), n)).collect();
         let (mut tokens, mut own) = (BTreeMap::new(), BTreeMap::new());
@@ -105,14 +109,7 @@ impl Words {
 /// The name of the machine with this number. Numbers follow the order in which a run adds machines:
 /// nodes, clients, the observer, operators. The harness is number 0.
 pub fn machine_name(plan: &Plan, number: u32) -> String {
-    let number = number as usize;
-    let (nodes, clients) = (plan.nodes.len(), plan.clients.len());
-    match number {
-        0 => "harness".to_owned(),
-        n if n <= nodes => format!("n{n}"),
-        n if n <= nodes + clients => format!("c{}", n - nodes),
-        _ => "observer".to_owned(),
-    }
+    plan.whole().machine_name(number)
 }
 
 /// The folders whose code has mutants, from this crate's folder.

@@ -7,7 +7,7 @@ use starling_harness::subject::Search;
 use crate::plan::any::AnyPlan;
 use crate::plan::load::LoadPlan;
 use crate::plan::protocol::{Protocol, ProtocolPlan};
-use crate::plan::{SMALL_SEEDS, Scenario};
+use crate::plan::{ClusterPlan, SMALL_SEEDS};
 use crate::sweep::floors::HEADLINES;
 
 pub(crate) const ALL: &[Search<AnyPlan>] = &[
@@ -20,7 +20,7 @@ pub(crate) const ALL: &[Search<AnyPlan>] = &[
         in_sweep: 0,
         in_explore: SMALL_SEEDS,
         per_main_seed: 6,
-        draw: |seed| AnyPlan::Cluster(Scenario::draw_small(seed)),
+        draw: |seed| AnyPlan::Cluster(ClusterPlan::draw_small(seed)),
     },
     load(BACKLOG, |seed| AnyPlan::Load(LoadPlan::draw_backlog(seed))),
     load(SICKNESS, |seed| AnyPlan::Load(LoadPlan::draw_sickness(seed))),

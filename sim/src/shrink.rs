@@ -4,7 +4,7 @@ use serde_json::Value;
 use starling_harness::shrink;
 
 use crate::plan::any::AnyPlan;
-use crate::plan::{Plan, Scenario, scenario};
+use crate::plan::{ClusterPlan, Plan};
 use crate::subject::Store;
 
 /// The most requests of which single fields are taken out.
@@ -43,15 +43,15 @@ impl Kind {
 
     /// The places in `plan` that may go. Each is a JSON pointer, and can go alone.
     pub fn parts(self, plan: &Plan) -> Vec<String> {
-        self.common().parts(&Store::default(), &AnyPlan::Cluster(plan.clone().into()))
+        self.common().parts(&Store::default(), &AnyPlan::Cluster(plan.whole()))
     }
 
     /// `plan` without `parts`, which are in the order of [`parts`](Self::parts). `None`: that is no
     /// plan, or the same one.
     pub fn without(self, plan: &Plan, parts: &[String]) -> Option<Plan> {
-        let plan = AnyPlan::Cluster(plan.clone().into());
+        let plan = AnyPlan::Cluster(plan.whole());
         let smaller = self.common().without(&Store::default(), &plan, parts)?;
-        smaller.cluster().map(|smaller| smaller.plan.clone())
+        smaller.cluster().map(|smaller| smaller.clone().into())
     }
 
     const fn common(self) -> shrink::Kind {
@@ -68,7 +68,7 @@ impl Kind {
 }
 
 /// `smaller` with no more replicas than nodes. With more it would fail for that reason alone.
-pub(crate) fn fit(larger: &Scenario, mut smaller: Scenario) -> Option<Scenario> {
+pub(crate) fn fit(larger: &ClusterPlan, mut smaller: ClusterPlan) -> Option<ClusterPlan> {
     let owners = smaller.owners().len() as u32;
     if smaller.settings.replicas > owners
         && larger.settings.replicas as usize <= larger.owners().len()
@@ -80,15 +80,13 @@ pub(crate) fn fit(larger: &Scenario, mut smaller: Scenario) -> Option<Scenario> 
 }
 
 /// The rare paths, and all fields of settings, links, nodes, clients and of a few requests.
-pub(crate) fn details(plan: &Scenario) -> Vec<String> {
+pub(crate) fn details(plan: &ClusterPlan) -> Vec<String> {
     let Ok(text) = serde_json::from_str::<Value>(&plan.to_json()) else { return Vec::new() };
     let mut found: Vec<String> = (0..plan.rare.len()).map(|at| format!("/rare/{at}")).collect();
     found.push("/founding".to_owned());
-    found.extend((0..plan.faults.len()).map(|at| format!("/faults/{at}/aim")));
+    found.extend((0..plan.basic_faults().len()).map(|at| format!("/faults/{at}/aim")));
     // Another contract would promise other things.
-    for (name, value) in
-        scenario::fields_of(&plan.extras).iter().filter(|field| field.0 != "contract")
-    {
+    for (name, value) in plan.options().iter().filter(|field| field.0 != "contract") {
         match value.as_array() {
             Some(list) => found.extend((0..list.len()).map(|at| format!("/{name}/{at}"))),
             None => found.push(format!("/{name}")),

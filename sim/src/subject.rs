@@ -10,7 +10,7 @@ use crate::page::{self, Record};
 use crate::plan::any::AnyPlan;
 use crate::plan::load::LoadPlan;
 use crate::plan::protocol::ProtocolPlan;
-use crate::plan::{self, Action, FaultKind, PlanError, SMALLEST, Scenario};
+use crate::plan::{self, Action, ClusterPlan, FaultKind, PlanError, SMALLEST};
 use crate::{events, mutants, oracle, searches, shrink, sweep};
 #[cfg(madsim)]
 use crate::{load, protocols, run};
@@ -54,10 +54,10 @@ impl Subject for Store {
             false => [events::NODE, events::RARE, events::CLIENTS, events::EXTRAS, events::ORACLE]
                 .concat(),
         };
-        let later = plan::scenario::MIDDLEBOXES.into_iter().chain(plan::scenario::ROUTING);
+        let later = plan::fault::MIDDLEBOXES.into_iter().chain(plan::fault::ROUTING);
         let later = later
             .map(starling_harness::Fault::name)
-            .chain([plan::scenario::SHORT_IO])
+            .chain([plan::fault::SHORT_IO])
             .filter(|_| !self.is_mixed());
         Catalog {
             invariants: oracle::names().map(str::to_owned).collect(),
@@ -75,14 +75,14 @@ impl Subject for Store {
 
     fn draw(&self, seed: u64) -> AnyPlan {
         if !self.is_mixed() {
-            return AnyPlan::Cluster(Scenario::draw(seed));
+            return AnyPlan::Cluster(ClusterPlan::draw(seed));
         }
-        let mut plan = plan::draw(seed);
+        let mut plan = ClusterPlan::draw_basic(seed);
         // The harness asks nodes of today's version alone, and follows changes of the ring so.
         // Nor may n1 restart before it was asked where keys live.
         plan.changes.clear();
         plan.founding = None;
-        AnyPlan::Cluster(plan.into())
+        AnyPlan::Cluster(plan)
     }
 
     fn searches(&self) -> &[Search<AnyPlan>] {
@@ -130,7 +130,7 @@ impl Subject for Store {
     fn adjust(&self, plan: &mut AnyPlan, flags: &StoreFlags) {
         let AnyPlan::Cluster(plan) = plan else { return };
         if flags.dense {
-            *plan = Scenario::draw_dense(plan.seed);
+            *plan = ClusterPlan::draw_dense(plan.seed);
         }
         if flags.common.small_engine {
             plan.settings.engine = Some(SMALLEST);
@@ -185,7 +185,7 @@ pub(crate) enum Workload {
 }
 
 /// A report that says why `plan` cannot run with `workload`; `None`: it can.
-pub(crate) fn refusal(plan: &Scenario, workload: Workload) -> Option<Report> {
+pub(crate) fn refusal(plan: &ClusterPlan, workload: Workload) -> Option<Report> {
     let is_other = plan.operations.iter().any(|op| op.action == Action::Ask);
     let why = if !cfg!(madsim) {
         WRONG_BUILD
@@ -203,12 +203,12 @@ impl Store {
         self.before.is_some()
     }
 
-    fn run_keeping(&self, plan: &Scenario, keeping: Keeping) -> (Report, Vec<String>) {
+    fn run_keeping(&self, plan: &ClusterPlan, keeping: Keeping) -> (Report, Vec<String>) {
         let ended = run::run_version(plan, keeping.into(), self.before.as_ref());
         (ended.report, ended.lines)
     }
 
-    fn record(&self, plan: &Scenario) -> (Report, Option<Record>) {
+    fn record(&self, plan: &ClusterPlan) -> (Report, Option<Record>) {
         let (report, remains) = starling_harness::sweep::guarded_with(|| {
             let finished = run::run_version(plan, run::Keeping::Trace, self.before.as_ref());
             (finished.report, finished.remains)
@@ -220,7 +220,7 @@ impl Store {
 /// Runs `seed`. The report says which events met.
 #[cfg(madsim)]
 pub(crate) fn noting_pairs(seed: u64) -> Report {
-    run::run_version(&Scenario::draw(seed), run::Keeping::Pairs, None).report
+    run::run_version(&ClusterPlan::draw(seed), run::Keeping::Pairs, None).report
 }
 
 /// There is no simulated world in this build, so every plan is refused.
@@ -230,16 +230,16 @@ impl Store {
         false
     }
 
-    fn run_keeping(&self, _plan: &Scenario, _keeping: Keeping) -> (Report, Vec<String>) {
+    fn run_keeping(&self, _plan: &ClusterPlan, _keeping: Keeping) -> (Report, Vec<String>) {
         unreachable!("{WRONG_BUILD}")
     }
 
-    fn record(&self, _plan: &Scenario) -> (Report, Option<Record>) {
+    fn record(&self, _plan: &ClusterPlan) -> (Report, Option<Record>) {
         unreachable!("{WRONG_BUILD}")
     }
 }
 
 #[cfg(not(madsim))]
 pub(crate) fn noting_pairs(seed: u64) -> Report {
-    Store::default().run(&AnyPlan::Cluster(Scenario::draw(seed)), Keeping::Nothing).0
+    Store::default().run(&AnyPlan::Cluster(ClusterPlan::draw(seed)), Keeping::Nothing).0
 }

@@ -32,7 +32,7 @@ pub trait System: Send + Sync + 'static {
 
     /// The [names](FaultKind::NAMES) of the faults that the server is to bear.
     fn faults(&self) -> Vec<&'static str> {
-        [&FaultKind::OF_ANY_SERVER[..], &[crate::plan::scenario::SHORT_IO]].concat()
+        [&FaultKind::OF_ANY_SERVER[..], &[crate::plan::fault::SHORT_IO]].concat()
     }
 
     /// Runs one process of one server. It starts again a second after it ends, whatever it returns.

@@ -1,7 +1,7 @@
 //! What the plan has promised.
 
 use crate::machine::NodeNo;
-use crate::plan::Scenario;
+use crate::plan::ClusterPlan;
 use crate::plan::contract::Contract;
 use crate::plan::deadlines::Deadline;
 use crate::plan::incidents::Incident;
@@ -11,7 +11,7 @@ use crate::plan::incidents::Incident;
 pub(crate) const GRACE_NS: u64 = 90_000_000_000;
 
 /// The allowance of `plan`. From a known state there is none.
-pub(crate) fn grace_ns(plan: &Scenario) -> u64 {
+pub(crate) fn grace_ns(plan: &ClusterPlan) -> u64 {
     if plan.has_grace() { GRACE_NS } else { 0 }
 }
 
@@ -36,9 +36,9 @@ pub(crate) struct Terms {
 
 impl Terms {
     #[cfg_attr(not(madsim), expect(dead_code, reason = "only a run has a plan"))]
-    pub(crate) fn of(plan: &Scenario, start_ns: u64) -> Self {
+    pub(crate) fn of(plan: &ClusterPlan, start_ns: u64) -> Self {
         Self {
-            named: plan.extras.contract,
+            named: plan.contract,
             has_budget: plan.contract() != Some(Contract::Disaster),
             grace_ns: grace_ns(plan),
             start_ns,

@@ -27,7 +27,7 @@ use starling_harness::report::Report;
 
 use crate::events::{self, node};
 use crate::oracle::{answer, request};
-use crate::plan::{Plan, Scenario};
+use crate::plan::{ClusterPlan, Plan};
 
 pub use needed::fault as fault_in_words;
 pub use record::{Asked, Record};
@@ -105,15 +105,13 @@ impl<'a> Explanation<'a> {
 }
 
 fn released_story(plan: &Plan, record: &Record) -> Story {
-    story(&plan.clone().into(), record.report.clone().into(), record)
+    story(&plan.whole(), record.report.clone().into(), record)
 }
 
 /// The run of `plan` that left `report` and `record`, in words.
-pub(crate) fn story(plan: &Scenario, report: Report, record: &Record) -> Story {
-    let mut with_outages = plan.plan.clone();
-    with_outages
-        .faults
-        .extend(plan.outage_faults().iter().filter_map(crate::plan::Fault::of_common));
+pub(crate) fn story(plan: &ClusterPlan, report: Report, record: &Record) -> Story {
+    let mut with_outages = plan.clone();
+    with_outages.faults.extend(plan.outage_faults());
     let names = &Names::new(&with_outages, record);
     let findings = &report.findings().to_vec();
     let (focus, lead) = (&Focus::new(names, findings), record.lead_among(findings));

@@ -6,18 +6,18 @@ use starling::domain::codec::Decoder;
 use starling::domain::object::Object;
 pub(super) use starling_harness::page::list;
 
+use crate::events::Words;
 use crate::events::node::{ValueMinted, Word, WriteMinted};
-use crate::events::{Words, machine_name};
 use crate::history::{KeyIndex, Kind, OpId, Operation, ValueId};
 use crate::machine::{ClientNo, NodeNo};
-use crate::plan::Plan;
+use crate::plan::ClusterPlan;
 
 use super::{Event, Record};
 
 /// The names of a run.
 #[derive(Debug)]
 pub(super) struct Names<'a> {
-    pub(super) plan: &'a Plan,
+    pub(super) plan: &'a ClusterPlan,
     pub(super) record: &'a Record,
     pub(super) words: Words,
     /// The writes, by the words of their dots.
@@ -34,8 +34,8 @@ pub(super) struct Write {
 }
 
 impl<'a> Names<'a> {
-    pub(super) fn new(plan: &'a Plan, record: &'a Record) -> Self {
-        let words = Words::new(plan, &record.evidence.history.keys);
+    pub(super) fn new(plan: &'a ClusterPlan, record: &'a Record) -> Self {
+        let words = Words::of(plan, &record.evidence.history.keys);
         let values: BTreeMap<u64, ValueId> = record.values.iter().copied().collect();
         let mut names = Self { plan, record, words, writes: BTreeMap::new() };
         for pair in record.events.windows(2) {
@@ -82,7 +82,7 @@ impl<'a> Names<'a> {
     }
 
     pub(super) fn machine(&self, number: u32) -> String {
-        machine_name(self.plan, number)
+        self.plan.machine_name(number)
     }
 
     /// The machine's number of a client.

@@ -3,7 +3,7 @@
 use starling_harness::plan::Cause;
 
 use crate::history::KeyIndex;
-use crate::plan::{Action, FaultKind, Level, NEVER_MS, Operation, Plan};
+use crate::plan::{Action, ClusterPlan, FaultKind, Level, NEVER_MS, Operation, StoreFault};
 
 use super::names::Names;
 
@@ -12,6 +12,10 @@ const REQUESTS_MAX: usize = 12;
 
 /// What a fault does, in words.
 pub fn fault(what: &FaultKind) -> String {
+    words_of(&what.into())
+}
+
+pub(super) fn words_of(what: &StoreFault) -> String {
     match what.cause() {
         Cause::Common(kind) => kind.words(&|node| node.to_string()),
         Cause::Own { words, .. } => words,
@@ -47,7 +51,7 @@ pub(super) fn requests(names: &Names<'_>, key: Option<KeyIndex>) -> Vec<String> 
 }
 
 /// The seed, and the settings in which the cluster differs from a node with default settings.
-pub(super) fn settings(plan: &Plan) -> Vec<String> {
+pub(super) fn settings(plan: &ClusterPlan) -> Vec<String> {
     let known = starling::config::Config::new("", "", Vec::new());
     let settings = &plan.settings;
     let mut told = Vec::new();

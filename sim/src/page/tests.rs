@@ -114,7 +114,8 @@ fn lost_write(plan: &Plan) -> Record {
 fn the_life_of_a_lost_write_names_the_node_that_lost_it() {
     let plan = plan::draw(1);
     let record = lost_write(&plan);
-    let names = Names::new(&plan, &record);
+    let whole = plan.whole();
+    let names = Names::new(&whole, &record);
     let focus = Focus::new(
         &names,
         starling_harness::report::Report::from(record.report.clone()).findings(),
@@ -144,7 +145,8 @@ fn a_replaced_write_is_not_lost() {
     record.events.push(event(7, 2, "sibling_dropped", word(), DOT));
     // Another promise, which does not say that the write was lost.
     record.violations[0].point = 6;
-    let names = Names::new(&plan, &record);
+    let whole = plan.whole();
+    let names = Names::new(&whole, &record);
     let steps = life(
         &names,
         &Focus::new(

@@ -61,7 +61,7 @@ pub(super) fn words(names: &Names<'_>, event: &Event) -> String {
         Meaning::Ring => RingNumber::of_word(number).to_string(),
         Meaning::Fault => {
             let fault = names.plan.faults.iter().find(|fault| u64::from(fault.id) == number);
-            fault.map_or_else(|| "a fault".to_owned(), |fault| super::needed::fault(&fault.what))
+            fault.map_or_else(|| "a fault".to_owned(), |fault| super::needed::words_of(&fault.what))
         }
         Meaning::Number | Meaning::Hash | Meaning::Index => number.to_string(),
     })

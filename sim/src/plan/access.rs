@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use starling_harness::plan::{Cause, Fault, Plan as _};
 
-use super::Scenario;
+use super::ClusterPlan;
 use crate::machine::NodeNo;
 
 /// An edit of the secret file reaches the nodes in four groups, this far apart.
@@ -67,7 +67,7 @@ impl Access {
     }
 
     /// Says what is impossible with `plan`.
-    pub(super) fn check(self, plan: &Scenario) -> Result<(), String> {
+    pub(super) fn check(self, plan: &ClusterPlan) -> Result<(), String> {
         if !plan.settings.tls {
             return Err("`access` needs a cluster secret: set \"tls\": true in `settings`".into());
         }

@@ -7,13 +7,13 @@ use starling_harness::plan::{Cause, Fault, Header, Plan, Reseed, Stage};
 
 use super::load::LoadPlan;
 use super::protocol::ProtocolPlan;
-use super::{PlanError, Scenario};
+use super::{ClusterPlan, PlanError};
 
 /// What `cargo sim` can run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::large_enum_variant, reason = "most plans are of the large kind")]
 pub(crate) enum AnyPlan {
-    Cluster(Scenario),
+    Cluster(ClusterPlan),
     Protocol(ProtocolPlan),
     Load(LoadPlan),
 }
@@ -32,11 +32,11 @@ impl AnyPlan {
             Ok(Kind { load: Some(_), .. }) => LoadPlan::from_json(text).map(Self::Load),
             Ok(Kind { protocol: Some(_), .. }) => ProtocolPlan::from_json(text).map(Self::Protocol),
             Err(error) if error.is_syntax() || error.is_eof() => Err(error.into()),
-            Ok(_) | Err(_) => Scenario::from_json(text).map(Self::Cluster),
+            Ok(_) | Err(_) => ClusterPlan::from_json(text).map(Self::Cluster),
         }
     }
 
-    pub(crate) const fn cluster(&self) -> Option<&Scenario> {
+    pub(crate) const fn cluster(&self) -> Option<&ClusterPlan> {
         match self {
             Self::Cluster(plan) => Some(plan),
             Self::Protocol(_) | Self::Load(_) => None,

@@ -1,6 +1,6 @@
 //! Batches and pipelines. A client sends together the operations that are due together.
 
-use super::{Action, ClientPlan, Operation, Plan};
+use super::{Action, ClientPlan, ClusterPlan, Operation};
 
 /// Operations that lie within this time go in one batch.
 const BATCH_MS: u64 = 1_000;
@@ -27,18 +27,18 @@ impl ClientPlan {
 }
 
 #[cfg(madsim)]
-impl super::Scenario {
+impl super::ClusterPlan {
     /// The plan as it runs: with its batches formed.
     pub(crate) fn with_batches(&self) -> Self {
         let mut plan = self.clone();
-        if !plan.extras.formed_batches && plan.clients.iter().any(|one| one.together_max() > 1) {
+        if !plan.formed_batches && plan.clients.iter().any(|one| one.together_max() > 1) {
             plan.form_batches();
         }
         plan
     }
 }
 
-impl Plan {
+impl ClusterPlan {
     /// Moves neighbouring operations of each client that sends batches to the time of their first.
     pub(crate) fn form_batches(&mut self) {
         // For each client, the time and the size of the batch that may still grow.

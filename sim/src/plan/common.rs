@@ -2,45 +2,53 @@
 
 use starling_harness::plan::{self as common, Cause, Header, Place, Stage};
 
-use super::{Action, At, Fault, FaultKind, Moment, Plan, Scenario, Trigger};
+use super::{Action, At, ClusterPlan, Moment, PlannedFault, Trigger};
 
-impl common::Plan for Scenario {
+impl common::Plan for ClusterPlan {
     fn header(&self) -> Header {
-        Header { guards: self.guards.clone(), ..self.plan.header() }
+        let (about, guards) = (self.about.clone(), self.guards.clone());
+        let (expect, mutant) = (self.expect.clone(), self.mutant.clone());
+        Header { seed: self.seed, about, guards, expect, mutant }
     }
 
     fn set_header(&mut self, Header { seed, about, guards, expect, mutant }: Header) {
-        let plan = &mut self.plan;
-        (plan.seed, plan.about, plan.expect, plan.mutant) = (seed, about, expect, mutant);
-        self.guards = guards;
+        (self.seed, self.about, self.guards) = (seed, about, guards);
+        (self.expect, self.mutant) = (expect, mutant);
     }
 
     fn stage(&self) -> Stage {
-        self.plan.stage()
+        let nodes = self.node_numbers().into_iter().zip(&self.nodes).map(|(number, node)| Place {
+            name: number.to_string(),
+            zone: node.zone,
+            datacenter: node.datacenter,
+            drift_ppm: node.drift_ppm,
+        });
+        let (clients, links, length) = (self.clients.len(), self.links, self.length);
+        Stage { nodes: nodes.collect(), clients, links, length }
     }
 
     fn faults(&self) -> Vec<common::Fault<Cause>> {
-        self.plan.causes().into_iter().chain(self.later.iter().cloned().map(with_cause)).collect()
+        self.faults.iter().map(PlannedFault::common).collect()
     }
 
     fn aim(&self, fault: u32) -> Option<starling_harness::internal::Aim> {
-        self.aims.get(&fault).copied()
+        self.faults.iter().find(|planned| planned.id == fault)?.aim
     }
 
     fn outages(&self) -> Vec<common::Fault<Cause>> {
-        self.outage_faults().into_iter().map(with_cause).collect()
+        self.outage_faults().iter().map(PlannedFault::common).collect()
     }
 
     fn has_linux_tcp(&self) -> bool {
-        self.extras.linux_tcp
+        self.linux_tcp
     }
 
     fn reseeds(&self) -> Option<&[common::Reseed]> {
-        Some(&self.extras.reseed)
+        Some(&self.reseed)
     }
 
     fn operations(&self) -> Vec<(u64, String)> {
-        let kinds = self.plan.operations.iter().map(|op| {
+        let kinds = self.operations.iter().map(|op| {
             let kind = match op.action {
                 _ if op.is_renewal() => "patch",
                 Action::Get => "get",
@@ -60,72 +68,27 @@ impl common::Plan for Scenario {
     }
 }
 
-fn with_cause(common::Fault { id, at, for_ms, what }: common::Fault) -> common::Fault<Cause> {
-    common::Fault { id, at, for_ms, what: Cause::Common(what) }
-}
-
-impl Plan {
-    /// Its first fields. Only a [`Scenario`] has guards.
-    pub(super) fn header(&self) -> Header {
-        let (about, expect, mutant) =
-            (self.about.clone(), self.expect.clone(), self.mutant.clone());
-        Header { seed: self.seed, about, expect, mutant, ..Header::default() }
-    }
-
-    pub(super) fn stage(&self) -> Stage {
-        let nodes = self.node_numbers().into_iter().zip(&self.nodes).map(|(number, node)| Place {
-            name: number.to_string(),
-            zone: node.zone,
-            datacenter: node.datacenter,
-            drift_ppm: node.drift_ppm,
-        });
-        let (clients, links, length) = (self.clients.len(), self.links, self.length);
-        Stage { nodes: nodes.collect(), clients, links, length }
-    }
-
-    /// The faults, for the harness.
-    pub(super) fn causes(&self) -> Vec<common::Fault<Cause>> {
-        let cause = |Fault { id, at, for_ms, what }: &Fault| common::Fault {
-            id: *id,
-            at: at.common(),
-            for_ms: *for_ms,
-            what: what.cause(),
+impl PlannedFault {
+    /// The same for the harness.
+    fn common(&self) -> common::Fault<Cause> {
+        let at = match self.at {
+            At::Ms(ms) => common::At::Ms(ms),
+            At::On(Trigger { event, machine, count, after_us }) => {
+                let event = event.name().to_owned();
+                common::At::On(common::Trigger { event, machine, count, after_us })
+            }
         };
-        self.faults.iter().map(cause).collect()
+        common::Fault { id: self.id, at, for_ms: self.for_ms, what: self.what.cause() }
     }
-}
 
-impl Fault {
-    /// The same fault of the harness; `None`: a [`Plan`] lacks its kind or its event.
-    pub(crate) fn of_common(fault: &common::Fault) -> Option<Self> {
-        let at = match fault.at.clone() {
+    /// A fault that the harness has drawn; `None`: the store lacks its event.
+    pub(super) fn of_common(common::Fault { id, at, for_ms, what }: common::Fault) -> Option<Self> {
+        let at = match at {
             common::At::Ms(ms) => At::Ms(ms),
             common::At::On(common::Trigger { event, machine, count, after_us }) => {
                 At::On(Trigger { event: Moment::try_from(event).ok()?, machine, count, after_us })
             }
         };
-        let what = FaultKind::of_common(&fault.what)?;
-        Some(Self { id: fault.id, at, for_ms: fault.for_ms, what })
-    }
-}
-
-impl At {
-    /// The same for the harness.
-    pub(super) fn common(&self) -> common::At {
-        match *self {
-            Self::Ms(ms) => common::At::Ms(ms),
-            Self::On(Trigger { event, machine, count, after_us }) => {
-                let event = event.name().to_owned();
-                common::At::On(common::Trigger { event, machine, count, after_us })
-            }
-        }
-    }
-}
-
-impl From<common::FaultKind> for FaultKind {
-    /// # Panics
-    /// For a kind that the harness got after release 8b81fa9f. Only a [`Scenario`] can hold it.
-    fn from(kind: common::FaultKind) -> Self {
-        Self::of_common(&kind).unwrap_or_else(|| panic!("a `Plan` cannot hold {}", kind.name()))
+        Some(Self { id, at, for_ms, what: what.into(), aim: None })
     }
 }

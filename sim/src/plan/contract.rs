@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Directory, FaultKind, Founding, NodeNo, Plan, Scenario, TableDamage};
+use super::{ClusterPlan, Directory, Founding, NodeNo, StoreFault, TableDamage};
 
 /// The kinds that give a node another directory.
 pub(super) const REPLACING: [&str; 5] =
@@ -22,11 +22,11 @@ pub(crate) enum Contract {
     Disaster,
 }
 
-impl Scenario {
+impl ClusterPlan {
     /// Names the contract of a drawn plan, once it has all faults. A node on a replaced directory
     /// finds the others only through a seed node, so then the core gets one.
     pub(super) fn settle_contract(&mut self) {
-        self.extras.contract = self.contract();
+        self.contract = self.contract();
         let (core, owners, needs_seed) = (self.core(), self.owners(), !self.losses().0.is_empty());
         if let Some(Founding { seeds, .. }) = &mut self.founding
             && needs_seed
@@ -39,7 +39,7 @@ impl Scenario {
     /// True if its faults are too arbitrary for the recovery times of the manual.
     pub(crate) fn has_grace(&self) -> bool {
         // A node restarts to join again, at a time that the plan does not fix.
-        let may_restart = self.extras.autojoin_s.is_some() && self.changes.len() > 1;
+        let may_restart = self.autojoin_s.is_some() && self.changes.len() > 1;
         self.incidents().is_none() || !self.is_within_budget() || may_restart
     }
 
@@ -51,7 +51,7 @@ impl Scenario {
             let name = fault.what.name();
             if REPLACING.contains(&name) || matches!(name, "cluster_restore" | "damaged_table") {
                 last_ms = last_ms.max(match fault.at {
-                    super::At::Ms(at_ms) if !self.aims.contains_key(&fault.id) => {
+                    super::At::Ms(at_ms) if fault.aim.is_none() => {
                         at_ms.saturating_add(fault.for_ms)
                     }
                     super::At::Ms(_) | super::At::On(_) => u64::MAX,
@@ -83,11 +83,9 @@ impl Scenario {
 
     /// The contract by which it is judged; `None`: it names none, and is within the budget.
     pub(crate) fn contract(&self) -> Option<Contract> {
-        if self.is_within_budget() { self.extras.contract } else { Some(Contract::Disaster) }
+        if self.is_within_budget() { self.contract } else { Some(Contract::Disaster) }
     }
-}
 
-impl Plan {
     /// True if, in each ring of the plan, each partition has a replica that never loses data, and
     /// most storage nodes never lose their directories.
     pub(crate) fn is_within_budget(&self) -> bool {
@@ -128,12 +126,12 @@ impl Plan {
         let mut harmed: BTreeSet<_> =
             self.changes.iter().flat_map(|change| change.remove.clone()).collect();
         for what in self.faults.iter().map(|fault| &fault.what) {
-            if let FaultKind::ClusterRestore { nodes } = what {
+            if let StoreFault::ClusterRestore { nodes } = what {
                 for one in nodes {
                     replaced.extend((one.directory != Directory::Own).then_some(one.node));
                     harmed.extend((one.damage == Some(TableDamage::Blocks)).then_some(one.node));
                 }
-            } else if let FaultKind::DamagedTable { node, .. } = what {
+            } else if let StoreFault::DamagedTable { node, .. } = what {
                 harmed.insert(*node);
             } else if REPLACING.contains(&what.name()) {
                 replaced.extend(what.nodes());
@@ -148,13 +146,13 @@ impl Plan {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{At, Damage, Fault, RingChange};
+    use super::super::{At, Damage, PlannedFault, RingChange};
     use super::*;
 
     #[test]
     fn a_plan_beyond_the_budget_is_a_disaster_whatever_it_says() {
-        let wiped = |node| FaultKind::WipedDisk { node: NodeNo(node) };
-        let damaged = |node| FaultKind::DamagedTable { node: NodeNo(node), how: Damage::Rot };
+        let wiped = |node| StoreFault::WipedDisk { node: NodeNo(node) };
+        let damaged = |node| StoreFault::DamagedTable { node: NodeNo(node), how: Damage::Rot };
         for (kinds, copies, expected) in [
             (vec![wiped(1), wiped(1), damaged(2)], None, Contract::Safety),
             (vec![wiped(1), wiped(2)], None, Contract::Disaster),
@@ -162,12 +160,17 @@ mod tests {
             (vec![damaged(1)], Some(2), Contract::Safety),
             (vec![damaged(1)], Some(1), Contract::Disaster),
         ] {
-            let mut plan = Scenario::from_json(include_str!("../run/canonical.json")).unwrap();
-            let fault =
-                |what: &FaultKind| Fault { id: 0, at: At::Ms(0), for_ms: 1, what: what.clone() };
+            let mut plan = ClusterPlan::from_json(include_str!("../run/canonical.json")).unwrap();
+            let fault = |what: &StoreFault| PlannedFault {
+                aim: None,
+                id: 0,
+                at: At::Ms(0),
+                for_ms: 1,
+                what: what.clone(),
+            };
             plan.faults = kinds.iter().map(fault).collect();
             plan.changes = vec![RingChange { copies, ..RingChange::default() }];
-            plan.extras.contract = Some(Contract::Safety);
+            plan.contract = Some(Contract::Safety);
             assert_eq!(plan.contract(), Some(expected), "{kinds:?} {copies:?}");
         }
     }

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::incidents::{Failure, GOSSIP_MS, Incident};
-use super::{NodeNo, Scenario};
+use super::{ClusterPlan, NodeNo};
 
 /// The time in which a new cluster opens its last connections.
 const START_MS: u64 = 250;
@@ -89,10 +89,10 @@ impl Delays {
     }
 }
 
-impl Scenario {
+impl ClusterPlan {
     /// The marks of the plan's file, and those that follow from its incidents.
     pub(crate) fn deadlines(&self) -> Vec<Deadline> {
-        let mut all = self.extras.deadlines.clone();
+        let mut all = self.deadlines.clone();
         let Some(incidents) = self.incidents() else { return all };
         let (owners, others) =
             self.node_numbers().into_iter().partition(|node| self.owners().contains(node));
@@ -174,7 +174,7 @@ impl Scenario {
     /// `mark` with the times that its requests may take.
     fn timed(&self, mark: Deadline, is_busy: bool) -> Deadline {
         let Delays { client_us, near_us, wan_us } = self.delays();
-        let is_begun = |at_ms: u64| at_ms < mark.to_ms || self.extras.autojoin_s.is_some();
+        let is_begun = |at_ms: u64| at_ms < mark.to_ms || self.autojoin_s.is_some();
         let changes = || self.changes.iter().filter(|change| is_begun(change.earliest_ms()));
         let (moves, failing) = (changes().next().is_some(), mark.without.len() as u64);
         let is_proxy = mark.at.iter().any(|node| self.nodes[node.index()].proxy);
@@ -218,13 +218,14 @@ impl Scenario {
 #[cfg(test)]
 mod tests {
     use super::super::contract::Contract;
-    use super::super::{At, Fault, FaultKind, Founding, FoundingLoss, Moment};
+    use super::super::{At, Founding, FoundingLoss, Moment, PlannedFault, StoreFault};
     use super::*;
 
     /// Three nodes on links without delay, with faults from one time to another.
-    fn plan(faults: &[(u64, u64, FaultKind)]) -> Scenario {
-        let mut plan = Scenario::from_json(include_str!("../run/canonical.json")).unwrap();
-        let fault = |(from_ms, to_ms, what): (u64, u64, _)| Fault {
+    fn plan(faults: &[(u64, u64, StoreFault)]) -> ClusterPlan {
+        let mut plan = ClusterPlan::from_json(include_str!("../run/canonical.json")).unwrap();
+        let fault = |(from_ms, to_ms, what): (u64, u64, _)| PlannedFault {
+            aim: None,
             id: 0,
             at: At::Ms(from_ms),
             for_ms: to_ms - from_ms,
@@ -239,7 +240,7 @@ mod tests {
     }
 
     /// The numbers of the nodes that requests do without at `ms`, and whether that is unnoticed.
-    fn marked(plan: &Scenario, ms: u64) -> Option<(Vec<u32>, bool)> {
+    fn marked(plan: &ClusterPlan, ms: u64) -> Option<(Vec<u32>, bool)> {
         let mark =
             plan.deadlines().into_iter().find(|mark| (mark.from_ms..mark.to_ms).contains(&ms))?;
         Some((mark.without.iter().map(|node| node.0).collect(), mark.unnoticed))
@@ -249,11 +250,11 @@ mod tests {
     fn each_kind_of_fault_has_its_recovery_time() {
         let node = NodeNo(2);
         for (what, is_silent, recovery_ms) in [
-            (FaultKind::Crash { node }, true, 3_000),
-            (FaultKind::Pause { node }, true, 3_000),
-            (FaultKind::Isolate { node, clients: false }, true, 5_000),
-            (FaultKind::DiskFull { node, room_bytes: 0 }, false, 6_000),
-            (FaultKind::WipedDisk { node }, true, 10_000),
+            (StoreFault::Crash { node }, true, 3_000),
+            (StoreFault::Pause { node }, true, 3_000),
+            (StoreFault::Isolate { node, clients: false }, true, 5_000),
+            (StoreFault::DiskFull { node, room_bytes: 0 }, false, 6_000),
+            (StoreFault::WipedDisk { node }, true, 10_000),
         ] {
             let plan = plan(&[(5_000, 15_000, what)]);
             assert_eq!(marked(&plan, 6_999), Some((vec![2], true)));
@@ -265,7 +266,7 @@ mod tests {
 
     #[test]
     fn faults_without_time_to_recover_are_one_incident() {
-        let crash = |node| FaultKind::Crash { node: NodeNo(node) };
+        let crash = |node| StoreFault::Crash { node: NodeNo(node) };
         let both = |from_ms| plan(&[(1_000, 2_000, crash(1)), (from_ms, 20_000, crash(2))]);
         assert_eq!(marked(&both(5_000), 19_000), Some((vec![2], false)));
         assert_eq!(marked(&both(4_999), 19_000), Some((vec![1, 2], true)));
@@ -282,9 +283,9 @@ mod tests {
 
     #[test]
     fn nothing_is_marked_where_anything_may_fail() {
-        let mut split = plan(&[(9_000, 9_500, FaultKind::ZoneSplit { zone: 1 })]);
+        let mut split = plan(&[(9_000, 9_500, StoreFault::ZoneSplit { zone: 1 })]);
         assert!(marked(&split, 8_000).is_some() && marked(&split, 30_000).is_none());
-        split.extras.contract = Some(Contract::Safety);
+        split.contract = Some(Contract::Safety);
         assert_eq!(split.deadlines(), []);
         let mut lossy = plan(&[]);
         lossy.links.clients.loss_ppm = 1;

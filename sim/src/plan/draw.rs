@@ -25,16 +25,11 @@ mod ring;
 pub(super) mod small;
 mod triggers;
 
-use starling_harness::plan as common;
-
 use self::Class::{Faults, Incidents, Ring, Rough, Setup};
 use super::contract::Contract;
-use super::{At, EngineSettings, Fault, FaultKind, Plan, Scenario};
+use super::{At, ClusterPlan, EngineSettings, PlannedFault, StoreFault};
 use crate::dice::{Dice, Die};
 use crate::machine::NodeNo;
-
-pub use self::other::draw_for;
-pub(crate) use self::other::scenario_for;
 
 /// When faults end in a drawn plan.
 const FAULTS_MS: u64 = 40_000;
@@ -73,10 +68,10 @@ struct Feature {
     name: &'static str,
     percent: u64,
     class: Class,
-    /// False if a [`Plan`] cannot hold it, or nodes of earlier releases need not pass it.
+    /// False if a released plan cannot hold it, or nodes of earlier releases need not pass it.
     is_basic: bool,
     /// Adds it. If the plan is refused then, the feature is left out.
-    add: fn(&mut Scenario, &mut Die),
+    add: fn(&mut ClusterPlan, &mut Die),
 }
 
 macro_rules! features {
@@ -184,12 +179,7 @@ pub(super) enum Profile {
     Basic,
 }
 
-/// The plan of `seed`.
-pub fn draw(seed: u64) -> Plan {
-    scenario(seed, Profile::Basic).plan
-}
-
-pub(super) fn scenario(seed: u64, profile: Profile) -> Scenario {
+pub(super) fn scenario(seed: u64, profile: Profile) -> ClusterPlan {
     let dice = Dice::new(seed);
     let load = dice.stream("load", 0, 0).weighted(&LOADS);
     let is_basic = profile == Profile::Basic;
@@ -202,7 +192,7 @@ pub(super) fn scenario(seed: u64, profile: Profile) -> Scenario {
     if is_basic {
         plan.length.total_ms = BASIC_TOTAL_MS;
     }
-    plan.extras.contract = Some(if load == 0 { Contract::Availability } else { Contract::Safety });
+    plan.contract = Some(if load == 0 { Contract::Availability } else { Contract::Safety });
     for feature in FEATURES.iter().filter(|one| one.is_basic || !is_basic) {
         let factor = match feature.class {
             Ring if is_basic || load == 0 => {
@@ -214,8 +204,8 @@ pub(super) fn scenario(seed: u64, profile: Profile) -> Scenario {
             _ if plan.lasting_faults().is_some() => 0,
             Rough => load.min(1),
             // The last chance for a seed that is to have faults.
-            Faults if feature.name == "mix" && plan.faults.is_empty() => 100 * load,
-            Faults if is_basic && !plan.faults.is_empty() => 0,
+            Faults if feature.name == "mix" && plan.basic_faults().is_empty() => 100 * load,
+            Faults if is_basic && !plan.basic_faults().is_empty() => 0,
             Faults => load,
         };
         let mut rng = dice.stream(feature.name, 0, 0);
@@ -229,13 +219,23 @@ pub(super) fn scenario(seed: u64, profile: Profile) -> Scenario {
     }
     plan.settle_contract();
     plan.operations.sort_by_key(|op| (op.at_ms, op.id));
-    if plan.extras.formed_batches {
+    if plan.formed_batches {
         plan.form_batches();
     }
     plan
 }
 
-impl Scenario {
+impl ClusterPlan {
+    /// The plan of `seed`.
+    pub(crate) fn draw(seed: u64) -> Self {
+        scenario(seed, Profile::Full)
+    }
+
+    /// The same with few faults, and basic features alone.
+    pub(crate) fn draw_basic(seed: u64) -> Self {
+        scenario(seed, Profile::Basic).into_basic()
+    }
+
     /// The plan of `seed` with all its features, and with a further burst and second strikes.
     pub(crate) fn draw_dense(seed: u64) -> Self {
         let (mut plan, mut rng) =
@@ -256,7 +256,7 @@ impl Scenario {
     }
 
     /// Adds a fault, unless the plan would be refused then.
-    fn add_fault(&mut self, at: At, for_ms: u64, what: FaultKind) {
+    fn add_fault(&mut self, at: At, for_ms: u64, what: StoreFault) {
         // They take the most time to check, and do not matter here.
         let operations = std::mem::take(&mut self.operations);
         let for_ms = match at {
@@ -264,25 +264,23 @@ impl Scenario {
             At::On(_) => for_ms,
         };
         let id = self.next_fault_id();
-        self.attempt(|plan| plan.faults.push(Fault { id, at, for_ms, what }));
+        self.attempt(|plan| plan.insert_fault(PlannedFault { id, at, for_ms, what, aim: None }));
         self.operations = operations;
     }
 
-    /// The same for a suspend, which a [`Plan`] cannot hold.
-    fn add_suspend(&mut self, at_ms: u64, for_ms: u64, node: NodeNo) {
-        self.add_later(at_ms, for_ms, common::FaultKind::Suspend { node });
+    /// Adds a fault that keeps its length beyond the end of faults, unless the plan would be
+    /// refused then.
+    fn add_uncut(&mut self, at_ms: u64, for_ms: u64, what: impl Into<StoreFault>) {
+        let (id, at, what) = (self.next_fault_id(), At::Ms(at_ms), what.into());
+        self.attempt(|plan| plan.insert_fault(PlannedFault { id, at, for_ms, what, aim: None }));
     }
 
-    /// The same for any kind that a [`Plan`] cannot hold.
-    fn add_later(&mut self, at_ms: u64, for_ms: u64, what: common::FaultKind) {
-        let fault =
-            common::Fault { id: self.next_fault_id(), at: common::At::Ms(at_ms), for_ms, what };
-        self.attempt(|plan| plan.later.push(fault));
+    fn add_suspend(&mut self, at_ms: u64, for_ms: u64, node: NodeNo) {
+        self.add_uncut(at_ms, for_ms, StoreFault::Suspend { node });
     }
 
     fn next_fault_id(&self) -> u32 {
-        let ids = self.faults.iter().map(|one| one.id).chain(self.later.iter().map(|one| one.id));
-        ids.max().map_or(0, |id| id + 1)
+        self.faults.iter().map(|one| one.id + 1).max().unwrap_or(0)
     }
 }
 
@@ -299,7 +297,7 @@ mod tests {
     #[test]
     fn plain_seeds_join_any_features_and_some_stay_calm() {
         let mut met = [0; 6];
-        for plan in (0..400).map(Scenario::draw) {
+        for plan in (0..400).map(ClusterPlan::draw) {
             let has = |kind| plan.faults.iter().any(|fault| fault.what.name() == kind);
             let pairs = [
                 has("cluster_restore") && !plan.changes.is_empty(),
@@ -307,7 +305,7 @@ mod tests {
                 has("damaged_table") && plan.changes_copies(),
                 plan.datacenters() > 1 && plan.changes.iter().any(|one| !one.remove.is_empty()),
                 plan.datacenters() > 1 && has("restored_snapshot"),
-                plan.faults.is_empty(),
+                plan.basic_faults().is_empty(),
             ];
             met.iter_mut().zip(pairs).for_each(|(times, is)| *times += u32::from(is));
         }
@@ -316,14 +314,14 @@ mod tests {
 
     #[test]
     fn seeds_have_each_contract_and_nearly_all_an_outage_of_a_storage_node() {
-        let plans: Vec<_> = (0..400).map(Scenario::draw).collect();
+        let plans: Vec<_> = (0..400).map(ClusterPlan::draw).collect();
         for contract in [Contract::Safety, Contract::Availability, Contract::Disaster] {
-            let count = plans.iter().filter(|plan| plan.extras.contract == Some(contract)).count();
+            let count = plans.iter().filter(|plan| plan.contract == Some(contract)).count();
             assert!(count >= 40, "{count} of 400 seeds have {contract:?}");
         }
-        let has_outage = |plan: &&Scenario| {
+        let has_outage = |plan: &&ClusterPlan| {
             let owners = plan.owners_after(plan.changes.len());
-            plan.extras.outages.iter().any(|outage| owners.contains(&outage.node))
+            plan.outages.iter().any(|outage| owners.contains(&outage.node))
         };
         let count = plans.iter().filter(has_outage).count();
         assert!(count >= 380, "only {count} of 400 seeds check detection and hinted handoff");
@@ -331,7 +329,7 @@ mod tests {
 
     #[test]
     fn a_dense_plan_has_more_faults() {
-        for plan in (0..20).map(Scenario::draw_dense) {
+        for plan in (0..20).map(ClusterPlan::draw_dense) {
             let before = scenario(plan.seed, Profile::Dense).faults.len();
             assert!(plan.faults.len() > before && plan.check().is_ok(), "seed {}", plan.seed);
         }

@@ -1,62 +1,10 @@
-//! The fields of a plan file that [`Plan`] has no place for.
+//! The options of a plan, and their checks.
 
 use serde::{Deserialize, Serialize};
-use starling_harness::plan::Reseed;
 
-use super::access::Access;
-use super::contract::Contract;
-use super::deadlines::Deadline;
-use super::outage::{self, Outage};
-use super::{Plan, RingChange};
-use crate::machine::{ClientNo, NodeNo};
-
-/// Each field is a top-level field of the plan file. Its default means "not used".
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct Extras {
-    /// Nodes require access tokens.
-    pub(crate) access: Option<Access>,
-    /// The spares that join in the first ring change do so by themselves, with this `autojoin_s`.
-    /// If a later change has the same nodes join, they are restarted and do so again.
-    pub(crate) autojoin_s: Option<u64>,
-    /// Further options of ring changes.
-    pub(crate) change_options: Vec<ChangeOption>,
-    /// What the store must do during the faults.
-    pub(crate) contract: Option<Contract>,
-    /// The clients whose reads send no token when they wait, and so wait for a value.
-    pub(crate) creation_clients: Vec<ClientNo>,
-    /// The buckets that operators create, in the order of their times.
-    pub(crate) creations: Vec<Creation>,
-    /// After healing, many clients use one key of each policy.
-    pub(crate) crowd: Option<Crowd>,
-    /// Requests that must succeed, beside those that the contract marks.
-    pub(crate) deadlines: Vec<Deadline>,
-    /// The size of memtables until a node's first restart. A larger one leaves it a long log.
-    pub(crate) first_memtable_bytes: Option<u64>,
-    /// The operations of each batch have one time. Otherwise a batch also takes those of the next
-    /// second, and the run begins by moving them.
-    pub(crate) formed_batches: bool,
-    /// The clients that send level `global` in place of `each`, for plain reads and writes.
-    pub(crate) global_clients: Vec<ClientNo>,
-    /// An operator asks for the status and `may-stop` with this pause, and stops no node.
-    pub(crate) inspect_every_ms: Option<u64>,
-    /// TCP has the rules of Linux for delayed acks and TIME_WAIT.
-    pub(crate) linux_tcp: bool,
-    /// Configs have names in place of addresses.
-    pub(crate) names: Option<Names>,
-    /// A second cluster takes an address that a node has left.
-    pub(crate) neighbor: Option<Neighbor>,
-    /// The faults that stay for a last phase, when all others end.
-    pub(crate) outages: Vec<Outage>,
-    /// Listings of a bucket whose `limit` is a multiple of 3 ask for the prefix `k1`.
-    pub(crate) prefix_listings: bool,
-    /// Further clients use the keys of a linearizable bucket.
-    pub(crate) registers: Option<Registers>,
-    /// The moments from which on the run has another future.
-    pub(crate) reseed: Vec<Reseed>,
-    /// The nodes that an operator stops if `may-stop` allows it, in the order of their times.
-    pub(crate) stops: Vec<Stop>,
-}
+use super::outage;
+use super::{ClusterPlan, RingChange};
+use crate::machine::NodeNo;
 
 /// How nodes use DNS. They find their seeds by name, and listen at all IPv4 addresses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,7 +36,7 @@ pub(crate) struct Crowd {
 
 impl Crowd {
     /// False if the plan itself may refuse or delay their requests.
-    pub(crate) fn fits(plan: &Plan) -> bool {
+    pub(crate) fn fits(plan: &ClusterPlan) -> bool {
         let (settings, links) = (&plan.settings, plan.links);
         let is_clean = [links.within_zone, links.across_zones, links.clients]
             .iter()
@@ -192,7 +140,7 @@ pub(crate) struct Stop {
     pub(crate) for_ms: u64,
 }
 
-impl Extras {
+impl ClusterPlan {
     /// The options of `change`.
     pub(crate) fn options_of(&self, change: &RingChange) -> Vec<ChangeOption> {
         self.change_options.iter().copied().filter(|option| option.at_ms == change.at_ms).collect()
@@ -200,26 +148,26 @@ impl Extras {
 
     /// The nodes that join by themselves.
     #[cfg(madsim)]
-    pub(crate) fn autojoining<'a>(&self, plan: &'a Plan) -> &'a [NodeNo] {
-        self.autojoin_s.and(plan.changes.first()).map_or(&[], |first| &first.join)
+    pub(crate) fn autojoining(&self) -> &[NodeNo] {
+        self.autojoin_s.and(self.changes.first()).map_or(&[], |first| &first.join)
     }
 
-    /// Says what is impossible with `plan`.
-    pub(super) fn check(&self, plan: &super::Scenario) -> Result<(), String> {
-        self.access.map_or(Ok(()), |access| access.check(plan))?;
+    /// Says which option is impossible.
+    pub(super) fn check_options(&self) -> Result<(), String> {
+        self.access.map_or(Ok(()), |access| access.check(self))?;
         let mut clients = self.global_clients.iter().chain(&self.creation_clients);
-        clients.try_for_each(|client| plan.check_client(*client))?;
+        clients.try_for_each(|client| self.check_client(*client))?;
         let mut named = self.stops.iter().flat_map(|stop| [stop.node, stop.asked]);
-        named.try_for_each(|node| plan.check_node(node))?;
-        self.neighbor.map_or(Ok(()), |neighbor| plan.check_node(neighbor.node))?;
-        if self.names.is_none() && !plan.movers().is_empty() {
+        named.try_for_each(|node| self.check_node(node))?;
+        self.neighbor.map_or(Ok(()), |neighbor| self.check_node(neighbor.node))?;
+        if self.names.is_none() && !self.movers().is_empty() {
             return Err("the fault `new_address` needs `names`".into());
         }
         if self.inspect_every_ms.is_some_and(|ms| !(100..=86_400_000).contains(&ms)) {
             return Err("`inspect_every_ms` takes 100 ms to a day".into());
         }
         for mark in &self.deadlines {
-            mark.at.iter().chain(&mark.without).try_for_each(|node| plan.check_node(*node))?;
+            mark.at.iter().chain(&mark.without).try_for_each(|node| self.check_node(*node))?;
             let times = [mark.to_ms, mark.read_ms, mark.write_ms, mark.fallback_ms, mark.wan_ms];
             if mark.from_ms > mark.to_ms || times.iter().any(|ms| *ms > 86_400_000) {
                 return Err(
@@ -231,13 +179,13 @@ impl Extras {
         if self.first_memtable_bytes.is_some_and(|bytes| !(1 << 10..=1 << 30).contains(&bytes)) {
             return Err("`first_memtable_bytes` takes 1 KiB to 1 GiB".into());
         }
-        if plan.changes_copies() && !(self.global_clients.is_empty() && self.stops.is_empty()) {
+        if self.changes_copies() && !(self.global_clients.is_empty() && self.stops.is_empty()) {
             return Err("`global_clients` and `stops` need a constant replication factor".into());
         }
         if let Some(Registers { clients, keys, every_ms, .. }) = self.registers {
             if !(1..=16).contains(&clients) || !(1..=64).contains(&keys) || every_ms == 0 {
                 return Err("`registers` needs 1 to 16 clients, 1 to 64 keys and a pause".into());
-            } else if plan.settings.requests_in_flight_max.is_some() {
+            } else if self.settings.requests_in_flight_max.is_some() {
                 return Err("`registers` cannot go with `requests_in_flight_max`".into());
             }
         }
@@ -245,8 +193,8 @@ impl Extras {
             return Err("`crowd` takes up to 16 watchers and 128 writers".into());
         }
         for Creation { bucket, node, writers, .. } in &self.creations {
-            writers.iter().chain([node]).try_for_each(|node| plan.check_node(*node))?;
-            if *bucket == 0 || plan.settings.requests_in_flight_max.is_some() {
+            writers.iter().chain([node]).try_for_each(|node| self.check_node(*node))?;
+            if *bucket == 0 || self.settings.requests_in_flight_max.is_some() {
                 return Err(
                     "`creations` needs buckets from 1, and no `requests_in_flight_max`".into()
                 );
@@ -258,21 +206,21 @@ impl Extras {
             }
             let is_plain =
                 |first| RingChange::only_joins(first) && self.options_of(first).is_empty();
-            if !plan.changes.first().is_some_and(is_plain) {
+            if !self.changes.first().is_some_and(is_plain) {
                 return Err(
                     "`autojoin_s` needs a first ring change in which nodes only join".into()
                 );
             }
         }
-        outage::check(&self.outages, plan)?;
-        self.check_options(plan)
+        outage::check(&self.outages, self)?;
+        self.check_change_options()
     }
 
-    fn check_options(&self, plan: &Plan) -> Result<(), String> {
-        for (at, change) in plan.changes.iter().enumerate() {
+    fn check_change_options(&self) -> Result<(), String> {
+        for (at, change) in self.changes.iter().enumerate() {
             for ChangeOption { at_ms, node, what } in self.options_of(change) {
                 let goes = change.leave.contains(&node) || change.remove.contains(&node);
-                let stays = plan.owners_after(at).contains(&node) && !goes;
+                let stays = self.owners_after(at).contains(&node) && !goes;
                 let problem = match what {
                     _ if change.copies.is_some() => "cannot go with `copies`",
                     Adjustment::Weight(0) => "has the weight 0",
@@ -298,16 +246,16 @@ const AUTOJOIN_S_MAX: u64 = 10;
 
 #[cfg(test)]
 mod tests {
-    use super::super::Scenario;
+    use super::super::ClusterPlan;
 
     #[test]
     fn drawn_scenarios_can_run_and_have_every_extra() {
         let mut texts = Vec::new();
         for seed in 0..400 {
-            let mut plan = Scenario::draw(seed);
+            let mut plan = ClusterPlan::draw(seed);
             plan.check().unwrap_or_else(|error| panic!("seed {seed}: {error}"));
             plan.operations.truncate(20);
-            assert_eq!(Scenario::from_json(&plan.to_json()).unwrap(), plan);
+            assert_eq!(ClusterPlan::from_json(&plan.to_json()).unwrap(), plan);
             texts.push(plan.to_json());
         }
         let fields = [
@@ -347,7 +295,7 @@ mod tests {
         ] {
             let text =
                 include_str!("../run/canonical.json").replacen('{', &format!("{{{extra},"), 1);
-            let error = Scenario::from_json(&text).unwrap_err().to_string();
+            let error = ClusterPlan::from_json(&text).unwrap_err().to_string();
             assert!(error.contains(expected), "{extra}: {error}");
         }
     }

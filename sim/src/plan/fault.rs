@@ -3,20 +3,22 @@
 use crate::events::{self, node, world};
 use crate::machine::{Machine, NodeNo};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use starling_harness::internal::Aim;
 use starling_harness::plan::{self as common, Cause, Field};
 
 /// One fault. Faults may overlap. Where two set the same thing, the later one wins until it ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Fault {
+pub(crate) struct PlannedFault {
     /// The number of the fault. Removing other faults does not change it.
-    pub id: u32,
-    /// When it begins.
-    pub at: At,
-    /// How long it lasts. Healing ends it earlier.
-    pub for_ms: u64,
-    /// What it does.
-    pub what: FaultKind,
+    pub(crate) id: u32,
+    pub(crate) at: At,
+    /// Healing ends it earlier.
+    pub(crate) for_ms: u64,
+    pub(crate) what: StoreFault,
+    /// The step for which it waits after `at`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) aim: Option<Aim>,
 }
 
 /// When a fault begins.
@@ -223,41 +225,66 @@ impl Field for super::Comeback {
     }
 }
 
-/// Declares the enum with the released rows of the harness's table of faults and with Starling's
-/// own rows, and the methods that need their fields.
+/// Declares [`StoreFault`] with all rows of the harness's table of faults and with Starling's own
+/// rows, and the released enum with those of them that it had.
 macro_rules! declare {
-    ($(#[$outer:meta])* pub enum $kind:ident { $(
+    ($(#[$outer:meta])* pub enum $released:ident $own:tt
+     enum Released { $($basic:tt)* } enum Later { $($later:tt)* }) => {
+        declare! { $(#[$outer])* pub enum $released $own { $($basic)* } }
+        declare! {
+            /// What a fault does: any kind of the harness, or one of Starling's own.
+            #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+            #[serde(rename_all = "snake_case", deny_unknown_fields)]
+            pub(crate) enum StoreFault $own { $($basic)* $($later)* }
+        }
+        declare! { impl StoreFault $own { $($basic)* $($later)* } }
+    };
+    ($(#[$outer:meta])* $vis:vis enum $kind:ident { $(
+        $(#[$doc:meta])* $own:ident { $($fields:tt)* } = Row {
+            name: $name:literal,
+            words: $words:expr,
+            $(check: $check:expr,)?
+        },
+    )* } { $($(#[$common_doc:meta])* $common:ident $common_fields:tt = Row $columns:tt,)* }) => {
+        $(#[$outer])*
+        $vis enum $kind {
+            $($(#[$common_doc])* $common $common_fields,)*
+            $($(#[$doc])* $own { $($fields)* },)*
+        }
+
+        impl $kind {
+            const fn row_name(&self) -> &'static str {
+                match self {
+                    $(Self::$common { .. } => starling_harness::Fault::$common.name(),)*
+                    $(Self::$own { .. } => $name,)*
+                }
+            }
+        }
+    };
+    (impl $kind:ident { $(
         $(#[$doc:meta])* $own:ident { $($(#[$about:meta])* $field:ident: $type:ty,)* } = Row {
             name: $name:literal,
             words: $words:expr,
             $(check: $check:expr,)?
-            by_operator: $by_operator:literal,
         },
-    )* }
-    enum Released { $(
+    )* } { $(
         $(#[$common_doc:meta])* $common:ident {
             $($(#[$common_about:meta])* $common_field:ident: $common_type:ty,)*
         } = Row $columns:tt,
-    )* }
-    enum Later $later:tt) => {
-        $(#[$outer])*
-        pub enum $kind {
-            $($(#[$common_doc])* $common { $($(#[$common_about])* $common_field: $common_type,)* },)*
-            $($(#[$doc])* $own { $($(#[$about])* $field: $type,)* },)*
+    )* }) => {
+        impl From<common::FaultKind> for $kind {
+            fn from(kind: common::FaultKind) -> Self {
+                match kind {
+                    $(common::FaultKind::$common { $($common_field),* } => {
+                        Self::$common { $($common_field),* }
+                    })*
+                    _ => unreachable!("both enums are declared from one table"),
+                }
+            }
         }
 
         #[expect(unused_variables, reason = "a column need not use every field")]
         impl $kind {
-            /// The same fault of the harness; `None`: this enum lacks its kind.
-            pub(crate) fn of_common(kind: &common::FaultKind) -> Option<Self> {
-                match kind.clone() {
-                    $(common::FaultKind::$common { $($common_field),* } => {
-                        Some(Self::$common { $($common_field),* })
-                    })*
-                    _ => None,
-                }
-            }
-
             /// The fault as the harness sees it.
             pub(crate) fn cause(&self) -> Cause {
                 match self.clone() {
@@ -277,15 +304,8 @@ macro_rules! declare {
                 Ok(())
             }
 
-            /// The columns `name` and `by_operator`.
-            const fn row(&self) -> (&'static str, bool) {
-                match self {
-                    $(Self::$common { .. } => (starling_harness::Fault::$common.name(), false),)*
-                    $(Self::$own { .. } => ($name, $by_operator),)*
-                }
-            }
-
-            fn named_nodes(&self) -> Vec<NodeNo> {
+            /// The nodes that the fault names.
+            pub(crate) fn nodes(&self) -> Vec<NodeNo> {
                 match self {
                     $(Self::$common { $($common_field),* } => {
                         [$($common_field.nodes()),*].concat()
@@ -314,7 +334,6 @@ pub enum FaultKind {
     } = Row {
         name: "damaged_table",
         words: format!("a table of {node} {}", how.words()),
-        by_operator: false,
     },
     /// The process is killed, and starts again on a folder with one damaged file. If it refuses the
     /// folder, an operator empties the disk, and the node starts anew.
@@ -328,7 +347,6 @@ pub enum FaultKind {
     } = Row {
         name: "damaged_file",
         words: format!("{node} is killed, and {} {}", file.words(), how.words()),
-        by_operator: false,
     },
     /// An operator asks the node for a snapshot. At the end, the snapshot is opened elsewhere.
     Snapshot {
@@ -343,7 +361,6 @@ pub enum FaultKind {
             None => format!("an operator takes a snapshot of {node}"),
             Some(_) => format!("{node} loses its power while it makes a snapshot"),
         },
-        by_operator: true,
     },
     /// An operator asks the node for a snapshot when the fault begins. In the last third of the
     /// fault the process is down, and it comes back with that snapshot as its data folder.
@@ -353,7 +370,6 @@ pub enum FaultKind {
     } = Row {
         name: "restored_snapshot",
         words: format!("{node} comes back with a snapshot as its data folder"),
-        by_operator: true,
     },
     /// The node's folder is copied while it runs, and a second process of its name starts on the
     /// copy, on another machine. That process must be refused, or stop as soon as it meets the
@@ -367,7 +383,6 @@ pub enum FaultKind {
     } = Row {
         name: "copied_folder",
         words: format!("a second process starts on a copy of the folder of {node}"),
-        by_operator: true,
     },
     /// An operator writes keys and takes backups. Then the nodes are killed at once, and start one
     /// after the other, each on its own, a restored or an empty directory.
@@ -378,12 +393,29 @@ pub enum FaultKind {
         name: "cluster_restore",
         words: "the whole cluster is restored from backups".to_owned(),
         check: super::restore::check(nodes),
-        by_operator: true,
     },
 }
 } }
 
+impl StoreFault {
+    /// The name in plans and reports.
+    pub(crate) const fn name(&self) -> &'static str {
+        self.row_name()
+    }
+
+    /// True for the kinds of [`FaultKind::NAMES`], from which seeds draw their mixes and bursts.
+    /// Each other kind has a feature of its own, and further features take no account of it.
+    pub(crate) fn is_basic(&self) -> bool {
+        FaultKind::NAMES.contains(&self.name())
+    }
+}
+
 impl FaultKind {
+    /// The name in plans and reports.
+    pub const fn name(&self) -> &'static str {
+        self.row_name()
+    }
+
     /// The names of all kinds, in the order in which seeds draw from them.
     pub const NAMES: [&'static str; 33] = [
         "partition",
@@ -431,19 +463,21 @@ impl FaultKind {
         }
         names
     };
-
-    /// True for the faults that an operator causes, from another machine.
-    pub const fn is_operators(&self) -> bool {
-        self.row().1
-    }
-
-    /// The name in plans and reports.
-    pub const fn name(&self) -> &'static str {
-        self.row().0
-    }
-
-    /// The nodes that the fault names.
-    pub fn nodes(&self) -> Vec<NodeNo> {
-        self.named_nodes()
-    }
 }
+
+/// A kind of fault that seeds draw, and that is not [basic](StoreFault::is_basic).
+pub(crate) const SHORT_IO: &str = starling_harness::Fault::ShortIo.name();
+
+/// More such kinds: those that break connections while both ends live.
+pub(crate) const MIDDLEBOXES: [starling_harness::Fault; 4] = {
+    use starling_harness::Fault::{AcceptAndClose, ConnectionReset, IdleDrop, StalledConnection};
+    [ConnectionReset, AcceptAndClose, IdleDrop, StalledConnection]
+};
+
+/// And those of addresses, DNS, packet sizes and sockets.
+pub(crate) const ROUTING: [starling_harness::Fault; 6] = {
+    use starling_harness::Fault::{
+        DnsDown, MtuBlackHole, NewAddress, SlowDns, SocketErrors, StaleDns,
+    };
+    [NewAddress, SlowDns, DnsDown, StaleDns, MtuBlackHole, SocketErrors]
+};

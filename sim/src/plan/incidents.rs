@@ -16,10 +16,8 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use starling_harness::plan as common;
-
 use super::contract::{Contract, REPLACING};
-use super::{At, FaultKind, Link, NodeNo, Scenario};
+use super::{At, ClusterPlan, Link, NodeNo, StoreFault};
 
 /// A time that no run reaches.
 pub(super) const NEVER: u64 = u32::MAX as u64;
@@ -57,12 +55,11 @@ pub(crate) enum Failure {
     Partial,
 }
 
-impl Scenario {
+impl ClusterPlan {
     /// The incidents in order, if the plan promises anything during its faults. One of all nodes
     /// stands for what is no incident, such as a fault at an unknown time.
     pub(crate) fn incidents(&self) -> Option<Vec<Incident>> {
-        if !matches!(self.extras.contract, None | Some(Contract::Availability)) || !self.is_clean()
-        {
+        if !matches!(self.contract, None | Some(Contract::Availability)) || !self.is_clean() {
             return None;
         }
         let mut parts = self.parts();
@@ -98,28 +95,22 @@ impl Scenario {
         let unknown = |from_ms| self.part(self.node_numbers(), from_ms, NEVER, Failure::Partial, 0);
         let mut parts = Vec::new();
         for fault in &self.faults {
-            parts.push(match (&fault.at, self.failure(&fault.what)) {
-                (At::Ms(ms), Some((nodes, how, recovery_ms)))
-                    if !self.aims.contains_key(&fault.id) =>
-                {
+            let failure = if let StoreFault::ShortIo { .. } = fault.what {
+                continue;
+            } else if let StoreFault::Suspend { node } = fault.what {
+                Some((vec![node], Failure::Silent, 3_000))
+            } else {
+                self.failure(&fault.what)
+            };
+            parts.push(match (&fault.at, failure) {
+                (At::Ms(ms), Some((nodes, how, recovery_ms))) if fault.aim.is_none() => {
                     self.part(nodes, *ms, fault.for_ms, how, recovery_ms)
                 }
-                (At::Ms(ms), _) => unknown(*ms),
-                (At::On(_), _) => unknown(0),
+                (At::Ms(ms), _) if fault.what.is_basic() => unknown(*ms),
+                (At::Ms(_) | At::On(_), _) => unknown(0),
             });
         }
-        for fault in &self.later {
-            parts.push(match (&fault.at, &fault.what) {
-                (_, common::FaultKind::ShortIo { .. }) => continue,
-                (common::At::Ms(ms), common::FaultKind::Suspend { node })
-                    if !self.aims.contains_key(&fault.id) =>
-                {
-                    self.part(vec![*node], *ms, fault.for_ms, Failure::Silent, 3_000)
-                }
-                _ => unknown(0),
-            });
-        }
-        for stop in &self.extras.stops {
+        for stop in &self.stops {
             // The response to `may-stop` takes its time too.
             parts.push(self.part(
                 vec![stop.node],
@@ -130,7 +121,7 @@ impl Scenario {
             ));
         }
         for (place, change) in self.changes.iter().enumerate() {
-            let may_restart = place > 0 && self.extras.autojoin_s.is_some();
+            let may_restart = place > 0 && self.autojoin_s.is_some();
             let loses_copies =
                 !change.lost.is_empty() || !change.remove.is_empty() && self.changes.len() > 1;
             parts.push(match may_restart || loses_copies {
@@ -175,8 +166,8 @@ impl Scenario {
     }
 
     /// The nodes that fail by `what`, how, and their time to recover; `None`: it is no incident.
-    fn failure(&self, what: &FaultKind) -> Option<(Vec<NodeNo>, Failure, u64)> {
-        if let FaultKind::OneWay { from, to } = what {
+    fn failure(&self, what: &StoreFault) -> Option<(Vec<NodeNo>, Failure, u64)> {
+        if let StoreFault::OneWay { from, to } = what {
             let (few, many, whole) = if from.len() <= to.len() {
                 (from, to, Failure::Silent)
             } else {
@@ -191,7 +182,7 @@ impl Scenario {
                 && self.nodes.iter().all(|node| node.datacenter == 1);
             let partly = if is_bridged { Failure::Bridged } else { Failure::Partial };
             return Some((few.clone(), if is_whole { whole } else { partly }, 5_000));
-        } else if let FaultKind::SlowLink { to, extra_ms, .. } = what {
+        } else if let StoreFault::SlowLink { to, extra_ms, .. } = what {
             return Some((
                 vec![*to],
                 Failure::Partial,

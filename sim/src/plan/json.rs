@@ -5,43 +5,48 @@
 
 use std::collections::BTreeSet;
 
-use serde::Serialize;
+use serde_json::{Map, Value};
 use starling_harness::plan::text::{self, field, lines, object};
-use starling_harness::plan::{Fault, Header};
+use starling_harness::plan::{Fault, Plan as _};
 
-use super::extras::Extras;
-use super::{Action, Level, Plan, PlanError, Scenario, Settings};
+use super::{Action, ClusterPlan, Level, PlanError, Settings};
 use crate::events;
 use crate::machine::{ClientNo, NodeNo};
 use crate::mutants;
 
-impl Plan {
-    /// Reads a plan and checks that it can run.
-    ///
-    /// # Errors
-    /// [`PlanError`] says what to correct.
-    pub fn from_json(text: &str) -> Result<Self, PlanError> {
-        let Scenario { plan, extras, later, aims, guards: _ } = Scenario::from_json(text)?;
-        if extras != Extras::default() || !later.is_empty() || !aims.is_empty() {
-            let why = "it has parts that a `Plan` lacks: read it with `Scenario::from_json`";
-            return Err(PlanError::Contradiction(why.to_owned()));
-        }
+/// The fields that have fixed places in a plan file. All others are options.
+const MAIN_FIELDS: [&str; 16] = [
+    "version",
+    "seed",
+    "about",
+    "guards",
+    "expect",
+    "mutant",
+    "rare",
+    "length",
+    "nodes",
+    "settings",
+    "founding",
+    "links",
+    "clients",
+    "changes",
+    "faults",
+    "operations",
+];
+
+impl ClusterPlan {
+    /// Reads a plan file and checks that it can run.
+    pub(crate) fn from_json(text: &str) -> Result<Self, PlanError> {
+        let mut plan: Self = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
+        plan.guards.events = plan.guards.events.into_iter().map(events::present_name).collect();
+        plan.sort_faults();
+        plan.check()?;
         Ok(plan)
     }
 
-    /// The plan as text; ends with a newline.
-    pub fn to_json(&self) -> String {
-        object(&self.fields(&self.header(), [], &self.faults))
-    }
-
-    /// The fields of the plan's file as text, with `header`, `extras` and `faults` in their places.
-    pub(super) fn fields(
-        &self,
-        header: &Header,
-        extras: impl IntoIterator<Item = String>,
-        faults: &[impl Serialize],
-    ) -> Vec<String> {
-        let mut fields = text::header(self.version, header);
+    /// The plan file; ends with a newline.
+    pub(crate) fn to_json(&self) -> String {
+        let mut fields = text::header(self.version, &self.header());
         if !self.rare.is_empty() {
             fields.push(field("rare", &self.rare));
         }
@@ -58,14 +63,41 @@ impl Plan {
         if !self.changes.is_empty() {
             fields.push(lines("changes", &self.changes));
         }
-        fields.extend(extras);
-        fields.push(lines("faults", faults));
+        for (name, value) in self.options() {
+            fields.push(match value.as_array() {
+                Some(list) if list.iter().all(Value::is_object) => lines(&name, list),
+                Some(_) | None => field(&name, &value),
+            });
+        }
+        fields.push(lines("faults", &self.faults));
         fields.push(lines("operations", &self.operations));
-        fields
+        object(&fields)
+    }
+
+    /// The options that the plan uses, by name.
+    pub(crate) fn options(&self) -> Map<String, Value> {
+        let fields_of = |plan: &Self| -> Map<String, Value> {
+            let fields = serde_json::to_value(plan).and_then(serde_json::from_value);
+            fields.expect("a plan is a struct with string keys alone")
+        };
+        let (mut options, unused) = (fields_of(self), fields_of(&Self::default()));
+        options.retain(|name, value| !MAIN_FIELDS.contains(&&**name) && unused[name] != *value);
+        options
     }
 
     /// Says what is impossible in the plan.
-    pub(super) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), PlanError> {
+        if self.version != super::VERSION {
+            return Err(PlanError::Version(self.version));
+        }
+        let checked = self.check_main_fields().and_then(|()| self.check_options());
+        checked.map_err(PlanError::Contradiction)
+    }
+
+    fn check_main_fields(&self) -> Result<(), String> {
+        if let Some(mutant) = &self.guards.mutant {
+            mutants::find(mutant)?;
+        }
         let settings = &self.settings;
         for mutant in self.mutant.iter().flat_map(|names| names.split(',')) {
             mutants::find(mutant)?;
@@ -134,8 +166,12 @@ impl Plan {
     }
 
     fn check_faults(&self) -> Result<(), String> {
-        Fault::check_all(&self.causes(), &self.stage())?;
-        for fault in &self.faults {
+        let causes = self.faults();
+        Fault::check_all(&causes, &self.stage())?;
+        for (fault, cause) in self.faults.iter().zip(&causes) {
+            if let Some(aim) = fault.aim {
+                aim.check(fault.id, &cause.at, self.nodes.len())?;
+            }
             fault.what.check().map_err(|why| format!("fault {}: {why}", fault.id))?;
             for node in fault.what.nodes() {
                 self.check_node(node)?;

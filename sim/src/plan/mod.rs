@@ -22,12 +22,13 @@ pub use crate::machine::{ClientNo, Machine, NodeNo};
 pub(crate) mod access;
 pub(crate) mod any;
 mod batches;
+mod cluster;
 mod common;
 pub(crate) mod contract;
 pub(crate) mod deadlines;
 mod draw;
 pub(crate) mod extras;
-mod fault;
+pub(crate) mod fault;
 pub(crate) mod incidents;
 mod json;
 pub(crate) mod load;
@@ -36,21 +37,20 @@ pub(crate) mod outage;
 pub(crate) mod protocol;
 pub(crate) mod restore;
 mod ring;
-pub(crate) mod scenario;
 #[cfg(test)]
 mod tests;
 
 use serde::{Deserialize, Serialize};
-use starling::domain::key::Key;
 
-pub(crate) use draw::scenario_for;
+pub use crate::deprecated::plan::{Fault, Plan, Scenario, draw, draw_for};
+pub(crate) use cluster::ClusterPlan;
+pub use draw::SMALLEST;
 pub(crate) use draw::small::SMALL_SEEDS;
-pub use draw::{SMALLEST, draw, draw_for};
-pub use fault::{At, Damage, Fault, FaultKind, Kept, Moment, Trigger};
+pub use fault::{At, Damage, FaultKind, Kept, Moment, Trigger};
+pub(crate) use fault::{PlannedFault, StoreFault};
 pub use operation::{Action, Context, Level, Operation};
 pub use restore::{Comeback, Directory, TableDamage};
 pub use ring::RingChange;
-pub use scenario::Scenario;
 pub use starling_harness::plan::{Expect, Length, Link, Links, PlanError};
 
 /// The version of the format. Files of another version are refused.
@@ -58,49 +58,6 @@ pub const VERSION: u32 = starling_harness::plan::VERSION;
 
 /// The longest period of anti-entropy that a node accepts, a day: no exchange is due within a run.
 pub const NEVER_MS: u64 = 86_400_000;
-
-/// All that one run will do.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Plan {
-    /// The format's version: [`VERSION`].
-    pub version: u32,
-    /// The seed of this plan, and of all random draws while it runs.
-    pub seed: u64,
-    /// Why the plan is kept, for files in `seeds/`.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub about: String,
-    /// What was found when this plan was run. A replay compares.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub expect: Option<Expect>,
-    /// The [mutant](crate::mutants) that is switched on; `None`: the nodes run as they are.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub mutant: Option<String>,
-    /// The [rare paths](crate::events::RARE) of the node that are switched on.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub rare: Vec<String>,
-    /// How long it runs.
-    pub length: Length,
-    /// The nodes, in the order of their numbers: the first is n1.
-    pub nodes: Vec<NodePlan>,
-    /// The settings that all nodes share. Plans for another server than Starling have none.
-    #[serde(default, skip_serializing_if = "Settings::are_default")]
-    pub settings: Settings,
-    /// How the cluster starts; `None`: every node gets the list of all nodes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub founding: Option<Founding>,
-    /// What links are like when no fault is on them.
-    pub links: Links,
-    /// The clients, in the order of their numbers: the first is c1.
-    pub clients: Vec<ClientPlan>,
-    /// The changes of the ring, in their order. Each begins when the one before is made.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub changes: Vec<RingChange>,
-    /// What goes wrong, in the order of their ids.
-    pub faults: Vec<Fault>,
-    /// What clients do, in the order of their moments.
-    pub operations: Vec<Operation>,
-}
 
 /// One node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -273,54 +230,6 @@ pub struct ClientPlan {
     pub pipeline_max: Option<u32>,
 }
 
-impl Plan {
-    /// The numbers of all nodes, ascending.
-    pub fn node_numbers(&self) -> Vec<NodeNo> {
-        NodeNo::first(self.nodes.len()).collect()
-    }
-
-    /// The numbers of all clients, ascending.
-    pub fn client_numbers(&self) -> Vec<ClientNo> {
-        (1..).map(ClientNo).take(self.clients.len()).collect()
-    }
-
-    /// The number of the observer, the client that reads every key at the end. It comes after all
-    /// others.
-    pub fn observer(&self) -> ClientNo {
-        ClientNo(self.clients.len() as u32 + 1)
-    }
-
-    /// The numbers of the nodes that keep data when the cluster begins, ascending.
-    pub fn owners(&self) -> Vec<NodeNo> {
-        let numbered = self.node_numbers().into_iter().zip(&self.nodes);
-        let owning = numbered.filter(|(_, node)| !node.proxy && !node.spare);
-        owning.map(|(number, _)| number).collect()
-    }
-
-    /// The number of datacenters that keep data.
-    pub fn datacenters(&self) -> u32 {
-        let inside =
-            |at: &u32| self.owners().iter().any(|n| self.nodes[n.index()].datacenter == *at);
-        (1..=self.nodes.len() as u32 + 1).filter(inside).count() as u32
-    }
-
-    /// The partition of the key with this name; `None`: it is not the name of a key.
-    pub fn partition_of(&self, name: &str) -> Option<u32> {
-        let (bucket, name) = name.split_once('/')?;
-        let token = Key::new(bucket, name).ok()?.token().0;
-        let partition = token.checked_shr(64 - self.settings.partitions.ilog2()).unwrap_or(0);
-        u32::try_from(partition).ok()
-    }
-
-    /// All keys that operations touch, sorted, each once.
-    pub fn keys(&self) -> Vec<String> {
-        let mut keys: Vec<String> = self.operations.iter().map(|op| op.key.clone()).collect();
-        keys.sort_unstable();
-        keys.dedup();
-        keys
-    }
-}
-
 impl Default for Settings {
     fn default() -> Self {
         Self {
@@ -353,7 +262,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    fn are_default(&self) -> bool {
+    pub(crate) fn are_default(&self) -> bool {
         *self == Self::default()
     }
 

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use starling_harness::plan::{At, Fault, FaultKind, Plan as _};
 
-use super::{Plan, Scenario};
+use super::{At, ClusterPlan, PlannedFault, StoreFault};
 use crate::machine::NodeNo;
 
 /// A node outside the core.
@@ -30,7 +29,7 @@ pub(crate) enum How {
 }
 
 /// Says what is impossible with the `outages` of `plan`.
-pub(super) fn check(outages: &[Outage], plan: &Plan) -> Result<(), String> {
+pub(super) fn check(outages: &[Outage], plan: &ClusterPlan) -> Result<(), String> {
     let mut outside = BTreeSet::new();
     for Outage { node, .. } in outages {
         plan.check_node(*node)?;
@@ -47,30 +46,36 @@ pub(super) fn check(outages: &[Outage], plan: &Plan) -> Result<(), String> {
     Ok(())
 }
 
-impl Scenario {
+impl ClusterPlan {
     /// The nodes without an outage.
     pub(crate) fn core(&self) -> Vec<NodeNo> {
         let mut nodes = self.node_numbers();
-        nodes.retain(|node| self.extras.outages.iter().all(|outage| outage.node != *node));
+        nodes.retain(|node| self.outages.iter().all(|outage| outage.node != *node));
         nodes
     }
 
     /// The outages as faults, with ids that no other fault has.
-    pub(crate) fn outage_faults(&self) -> Vec<Fault> {
+    pub(crate) fn outage_faults(&self) -> Vec<PlannedFault> {
         let (mut kinds, mut side) = (Vec::new(), Vec::new());
-        for &Outage { node, how } in &self.extras.outages {
+        for &Outage { node, how } in &self.outages {
             match how {
-                How::Crash => kinds.push(FaultKind::Crash { node }),
-                How::PowerLoss => kinds.push(FaultKind::PowerLoss { nodes: vec![node] }),
-                How::Pause => kinds.push(FaultKind::Pause { node }),
-                How::OneWay => kinds.push(FaultKind::OneWay { from: vec![node], to: self.core() }),
+                How::Crash => kinds.push(StoreFault::Crash { node }),
+                How::PowerLoss => kinds.push(StoreFault::PowerLoss { nodes: vec![node] }),
+                How::Pause => kinds.push(StoreFault::Pause { node }),
+                How::OneWay => kinds.push(StoreFault::OneWay { from: vec![node], to: self.core() }),
                 How::Partition => side.push(node),
             }
         }
-        kinds.extend((!side.is_empty()).then_some(FaultKind::Partition { side }));
-        let taken: BTreeSet<u32> = self.faults().iter().map(|fault| fault.id).collect();
+        kinds.extend((!side.is_empty()).then_some(StoreFault::Partition { side }));
+        let taken: BTreeSet<u32> = self.faults.iter().map(|fault| fault.id).collect();
         let ids = (0..).filter(|id| !taken.contains(id));
-        let fault = |(id, what)| Fault { id, at: At::Ms(self.length.faults_ms), for_ms: 0, what };
+        let fault = |(id, what)| PlannedFault {
+            id,
+            at: At::Ms(self.length.faults_ms),
+            for_ms: 0,
+            what,
+            aim: None,
+        };
         ids.zip(kinds).map(fault).collect()
     }
 }

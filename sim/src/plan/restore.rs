@@ -1,4 +1,4 @@
-//! How the nodes come back in a [`ClusterRestore`](super::FaultKind::ClusterRestore).
+//! How the nodes come back in a [`ClusterRestore`](super::StoreFault::ClusterRestore).
 
 use serde::{Deserialize, Serialize};
 

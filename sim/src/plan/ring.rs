@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::NodeNo;
 
-use super::{At, Fault, Level, Operation, Plan};
+use super::{At, ClusterPlan, Level, Operation, PlannedFault};
 
 /// One change of the ring. The operator repeats it until it is made.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,14 +54,14 @@ impl RingChange {
     }
 }
 
-impl Plan {
+impl ClusterPlan {
     /// True if the number of replicas changes.
-    pub fn changes_copies(&self) -> bool {
+    pub(crate) fn changes_copies(&self) -> bool {
         self.changes.iter().any(|change| change.copies.is_some())
     }
 
     /// The highest number of replicas that a key has in a datacenter.
-    pub fn copies_max(&self) -> u32 {
+    pub(crate) fn copies_max(&self) -> u32 {
         let later = self.changes.iter().filter_map(|change| change.copies);
         later.max().unwrap_or(0).max(self.settings.replicas)
     }
@@ -69,8 +69,8 @@ impl Plan {
     /// The nodes that the last change takes out while they are dead or their disks are full, if
     /// the plan has no other fault, and those last from before the change until healing.
     pub(crate) fn lasting_faults(&self) -> Option<Vec<NodeNo>> {
-        let last = self.changes.last().filter(|_| !self.faults.is_empty())?;
-        let node_of = |fault: &Fault| {
+        let last = self.changes.last().filter(|_| !self.basic_faults().is_empty())?;
+        let node_of = |fault: &PlannedFault| {
             let At::Ms(at_ms) = fault.at else { return None };
             let node = *fault.what.nodes().first()?;
             let goes = match fault.what.name() {
@@ -81,7 +81,7 @@ impl Plan {
             let lasts = at_ms <= last.at_ms && at_ms + fault.for_ms >= self.length.faults_ms;
             (goes && lasts).then_some(node)
         };
-        self.faults.iter().map(node_of).collect()
+        self.basic_faults().iter().map(node_of).collect()
     }
 
     /// The spare nodes that no change and no fault names. They may join without a change to what
@@ -91,7 +91,9 @@ impl Plan {
         let mut idle = self.node_numbers();
         idle.retain(|node| self.nodes[node.index()].spare && !self.nodes[node.index()].proxy);
         idle.retain(|node| !self.changes.iter().any(|change| change.join.contains(node)));
-        idle.retain(|node| !self.faults.iter().any(|fault| fault.what.nodes().contains(node)));
+        idle.retain(|node| {
+            !self.basic_faults().iter().any(|fault| fault.what.nodes().contains(node))
+        });
         idle
     }
 

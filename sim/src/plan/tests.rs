@@ -14,8 +14,8 @@ fn every_fault_kind_action_and_setting_is_drawn_within_250_seeds() {
     let mut rare = [0; 21];
     let (mut calm, mut tied, mut strict, mut sizes) = (0, 0, 0, BTreeMap::<usize, u32>::new());
     for seed in 0..250 {
-        let plan = Scenario::draw(seed);
-        calm += u32::from(plan.faults.is_empty());
+        let plan = ClusterPlan::draw(seed);
+        calm += u32::from(plan.basic_faults().is_empty());
         *sizes.entry(plan.nodes.len()).or_default() += 1;
         let settings = &plan.settings;
         let drawn = [
@@ -35,14 +35,14 @@ fn every_fault_kind_action_and_setting_is_drawn_within_250_seeds() {
             plan.clients.iter().any(|client| client.batch_max.is_some()),
             plan.clients.iter().any(|client| client.pipeline_max.is_some()),
             !settings.has_anti_entropy(),
-            plan.faults.is_empty() && !settings.is_tight(),
+            plan.basic_faults().is_empty() && !settings.is_tight(),
             plan.founding.is_some(),
             plan.nodes.iter().any(|node| node.spare),
             plan.changes.len() > 1,
             plan.founding.as_ref().is_some_and(|founding| !founding.power_losses.is_empty()),
         ];
         rare.iter_mut().zip(drawn).for_each(|(times, is)| *times += u32::from(is));
-        for fault in &plan.faults {
+        for fault in plan.basic_faults() {
             *kinds.entry(fault.what.name()).or_default() += 1;
             tied += u32::from(matches!(fault.at, At::On(_)));
         }
@@ -65,14 +65,15 @@ fn every_fault_kind_action_and_setting_is_drawn_within_250_seeds() {
 fn a_drawn_fault_is_the_same_for_the_harness() {
     use starling_harness::plan::Cause;
 
-    for fault in (0..100).flat_map(|seed| draw(seed).faults) {
-        let (what, cause) = (&fault.what, fault.what.cause());
+    let both = |plan: ClusterPlan| plan.faults().into_iter().zip(plan.faults);
+    for (seen, fault) in (0..100).map(ClusterPlan::draw).flat_map(both) {
+        let (what, cause) = (&fault.what, seen.what);
         assert_eq!(cause.name(), what.name());
         assert!(serde_json::json!(what).get(what.name()).is_some(), "{what:?}");
-        assert_eq!(serde_json::json!(fault.at.common()), serde_json::json!(fault.at));
+        assert_eq!(serde_json::json!(seen.at), serde_json::json!(fault.at));
         let Cause::Common(common) = cause else { continue };
         assert_eq!(serde_json::json!(common), serde_json::json!(what));
-        assert_eq!((common.nodes(), &FaultKind::from(common)), (what.nodes(), what));
+        assert_eq!((common.nodes(), &StoreFault::from(common)), (what.nodes(), what));
     }
     assert_eq!(FaultKind::OF_ANY_SERVER.last(), Some(&"slow_disk"));
 }
@@ -80,7 +81,7 @@ fn a_drawn_fault_is_the_same_for_the_harness() {
 #[test]
 fn drawn_faults_fit_their_plan() {
     for seed in 0..300 {
-        let plan = draw(seed);
+        let plan = ClusterPlan::draw_basic(seed);
         assert!(plan.settings.replicas as usize <= plan.owners().len(), "seed {seed}");
         for fault in &plan.faults {
             let sorted = |nodes: &[NodeNo]| {
@@ -89,15 +90,15 @@ fn drawn_faults_fit_their_plan() {
                 all.dedup();
                 all
             };
-            if let FaultKind::CrashMinority { nodes } = &fault.what {
+            if let StoreFault::CrashMinority { nodes } = &fault.what {
                 let minority = 2 * nodes.len() < plan.nodes.len();
                 assert!(minority && fault.for_ms >= 10_000, "seed {seed}: {fault:?}");
-            } else if let FaultKind::FullRestart { order, .. } = &fault.what {
+            } else if let StoreFault::FullRestart { order, .. } = &fault.what {
                 assert_eq!(sorted(order), plan.node_numbers(), "seed {seed}");
-            } else if let FaultKind::PauseMany { nodes } = &fault.what {
+            } else if let StoreFault::PauseMany { nodes } = &fault.what {
                 let all = sorted(nodes);
                 assert!(all.len() == nodes.len() && all.len() > 1, "seed {seed}: {fault:?}");
-            } else if let FaultKind::Away { .. } = fault.what {
+            } else if let StoreFault::Away { .. } = fault.what {
                 assert!(fault.for_ms >= 10_000, "seed {seed}");
             }
             let At::Ms(at_ms) = fault.at else { continue };
@@ -109,12 +110,12 @@ fn drawn_faults_fit_their_plan() {
 #[test]
 fn a_plan_survives_its_own_text() {
     for seed in 0..50 {
-        let mut plan = draw(seed);
+        let mut plan = ClusterPlan::draw_basic(seed);
         plan.about = "why \"it\" is kept".to_owned();
         plan.mutant = (seed % 2 == 0).then(|| "write-answers-one-ack-early".to_owned());
         plan.expect =
             Some(Expect { verdict: "safety".to_owned(), digest: Some("00ff".to_owned()) });
-        let read = Plan::from_json(&plan.to_json()).unwrap();
+        let read = ClusterPlan::from_json(&plan.to_json()).unwrap();
         assert_eq!(read, plan);
     }
 }
@@ -122,23 +123,42 @@ fn a_plan_survives_its_own_text() {
 #[test]
 fn a_scenario_keeps_faults_that_a_plan_lacks_in_the_same_list() {
     // Faults of addresses are not valid without the extra `names`.
-    let fits = |one: &Scenario| one.to_json().contains("short_io") && one.extras.names.is_none();
-    let scenario = (0..).map(Scenario::draw).find(fits).unwrap();
+    let fits = |one: &ClusterPlan| one.to_json().contains("short_io") && one.names.is_none();
+    let scenario = (0..).map(ClusterPlan::draw).find(fits).unwrap();
     let text = scenario.to_json();
-    assert_eq!(Scenario::from_json(&text).unwrap(), scenario);
+    assert_eq!(ClusterPlan::from_json(&text).unwrap(), scenario);
     let refusal = |to: &str| {
         let text = text.replace("\"short_io\":{\"share_ppm\"", to);
-        Scenario::from_json(&text).unwrap_err().to_string()
+        ClusterPlan::from_json(&text).unwrap_err().to_string()
     };
     assert!(refusal(r#""short_io":{"share""#).contains("unknown field `share`"));
     assert!(refusal(r#""client_slow_link":{"node":"n99","extra_ms""#).ends_with("no node n99"));
-    let bare = Scenario { later: scenario.later, ..scenario.plan.into() };
+    let bare = ClusterPlan { faults: scenario.faults.clone(), ..scenario.into_basic() };
     assert!(Plan::from_json(&bare.to_json()).unwrap_err().to_string().contains("`Plan` lacks"));
 }
 
 #[test]
+fn the_released_views_of_a_plan_lose_nothing() {
+    for seed in 0..40 {
+        let (mut whole, mut scenario) = (ClusterPlan::draw(seed), Scenario::draw(seed));
+        assert_eq!(scenario.whole(), whole);
+        assert_eq!(scenario.faults.len(), whole.basic_faults().len());
+        if !scenario.faults.is_empty() {
+            scenario.faults.remove(0);
+            whole.faults.remove(0);
+        }
+        (scenario.seed, whole.seed) = (7, 7);
+        assert_eq!(scenario.to_json(), whole.to_json());
+
+        let basic = draw(seed);
+        assert_eq!(basic.whole(), ClusterPlan::draw_basic(seed));
+        assert_eq!(Plan::from_json(&basic.to_json()).unwrap(), basic);
+    }
+}
+
+#[test]
 fn neighbouring_operations_of_a_client_form_batches() {
-    let mut plan = draw(1);
+    let mut plan = ClusterPlan::draw_basic(1);
     (plan.clients[0].batch_max, plan.clients[0].pipeline_max) = (Some(3), None);
     let first = Operation { client: ClientNo(1), after_ms: None, ..plan.operations[0].clone() };
     let at = |at_ms| {
@@ -153,10 +173,10 @@ fn neighbouring_operations_of_a_client_form_batches() {
 
 #[test]
 fn draws_do_not_depend_on_each_other() {
-    let plan = draw(3);
-    let again = draw(3);
+    let plan = ClusterPlan::draw_basic(3);
+    let again = ClusterPlan::draw_basic(3);
     assert_eq!(plan, again);
-    assert_ne!(draw(4).operations, plan.operations);
+    assert_ne!(ClusterPlan::draw_basic(4).operations, plan.operations);
     let mut ids: Vec<u32> = plan.operations.iter().map(|op| op.id).collect();
     ids.sort_unstable();
     assert!(ids.iter().copied().eq(0..ids.len() as u32), "ids number the operations");
@@ -164,11 +184,11 @@ fn draws_do_not_depend_on_each_other() {
 
 #[test]
 fn plans_that_cannot_run_are_refused_by_name() {
-    let plan = draw(1);
-    let refusal = |change: fn(&mut Plan)| {
+    let plan = ClusterPlan::draw_basic(1);
+    let refusal = |change: fn(&mut ClusterPlan)| {
         let mut plan = plan.clone();
         change(&mut plan);
-        Plan::from_json(&plan.to_json()).unwrap_err().to_string()
+        ClusterPlan::from_json(&plan.to_json()).unwrap_err().to_string()
     };
     insta::assert_snapshot!(refusal(|p| p.version = 9), @"plan has version 9, this build reads version 1: draw it again from its seed");
     insta::assert_snapshot!(refusal(|p| p.operations[0].node = NodeNo(9)), @"plan cannot run: there is no node n9");
@@ -180,32 +200,32 @@ fn plans_that_cannot_run_are_refused_by_name() {
     insta::assert_snapshot!(refusal(|p| p.nodes.iter_mut().for_each(|n| n.proxy = true)), @"plan cannot run: it needs a node that keeps data");
     let flap = |period_ms| {
         let mut plan = plan.clone();
-        let what = FaultKind::FlappingLink { from: NodeNo(1), to: NodeNo(2), period_ms };
-        plan.faults = vec![Fault { id: 0, at: At::Ms(1), for_ms: 1, what }];
-        Plan::from_json(&plan.to_json())
+        let what = StoreFault::FlappingLink { from: NodeNo(1), to: NodeNo(2), period_ms };
+        plan.faults = vec![PlannedFault { id: 0, at: At::Ms(1), for_ms: 1, what, aim: None }];
+        ClusterPlan::from_json(&plan.to_json())
     };
     insta::assert_snapshot!(flap(9).unwrap_err().to_string(), @"plan cannot run: fault 0 flaps faster than every 10 ms");
     assert!(flap(10).is_ok());
-    let founding = |p: &mut Plan, seeds: &[u32]| {
+    let founding = |p: &mut ClusterPlan, seeds: &[u32]| {
         let seeds = seeds.iter().copied().map(NodeNo).collect();
         p.founding = Some(Founding { seeds, power_losses: Vec::new() });
     };
     let refused = |seeds: &[u32]| {
         let mut plan = plan.clone();
         founding(&mut plan, seeds);
-        Plan::from_json(&plan.to_json()).unwrap_err().to_string()
+        ClusterPlan::from_json(&plan.to_json()).unwrap_err().to_string()
     };
     insta::assert_snapshot!(refused(&[]), @"plan cannot run: a cluster that is founded needs a seed");
     insta::assert_snapshot!(refused(&[1, 9]), @"plan cannot run: there is no node n9");
     insta::assert_snapshot!(refusal(|p| p.length.total_ms = 1), @"plan cannot run: it ends before its faults do");
     let typo = plan.to_json().replace("\"at_ms\"", "\"at\"");
-    insta::assert_snapshot!(Plan::from_json(&typo).unwrap_err().to_string().split(',').next().unwrap(), @"not a plan: unknown field `at`");
-    assert!(Plan::from_json("{").is_err());
+    insta::assert_snapshot!(ClusterPlan::from_json(&typo).unwrap_err().to_string().split(',').next().unwrap(), @"not a plan: unknown field `at`");
+    assert!(ClusterPlan::from_json("{").is_err());
 }
 
 #[test]
 fn a_plan_reads_well() {
-    let mut plan = draw(2);
+    let mut plan = ClusterPlan::draw_basic(2);
     plan.operations.truncate(3);
     plan.faults.truncate(3);
     plan.clients.truncate(2);
@@ -246,7 +266,7 @@ fn each_regression_plan_says_what_it_guards() {
 fn a_guard_of_an_earlier_release_is_read_as_its_successor() {
     let text = include_str!("../../../seeds/three-voters-are-wiped.json");
     for old in ["skipped_ring_change", "skipped_final_ring_check"] {
-        let plan = Scenario::from_json(&text.replace("disaster_recovered", old)).unwrap();
+        let plan = ClusterPlan::from_json(&text.replace("disaster_recovered", old)).unwrap();
         assert_eq!(Vec::from_iter(plan.guards.events), ["disaster_recovered"]);
     }
 }

@@ -20,9 +20,9 @@ use super::cluster::Cluster;
 use super::cluster::encryption::client;
 use super::cluster::node::Starling;
 use super::cluster::processes::Processes;
-use super::{Keeping, lock, run_scenario};
+use super::{Keeping, lock, run_version};
 use crate::machine::NodeNo;
-use crate::plan::{Action, Level, Scenario};
+use crate::plan::{Action, ClusterPlan, Level};
 
 const REPORT: &str = "a report for operators: it changes nothing, and no invariant is about it";
 const SAME: &str = "it is parsed and used by the same code as for one key";
@@ -77,7 +77,7 @@ const RECORDED: &str = "API coverage";
 static SENT: Mutex<Vec<(Request, HeaderMap)>> = Mutex::new(Vec::new());
 
 /// Records that a client of `plan` sends `request`.
-pub(super) fn record(plan: &Scenario, request: &Request, headers: &HeaderMap) {
+pub(super) fn record(plan: &ClusterPlan, request: &Request, headers: &HeaderMap) {
     if plan.about == RECORDED {
         lock(&SENT).push((request.clone(), headers.clone()));
     }
@@ -91,7 +91,7 @@ fn every_route_parameter_and_ring_operation_is_drawn_or_listed() {
         assert!(api.contains(*listed), "the API has no {listed}: remove it from NOT_DRAWN");
     }
     let mut missing: BTreeSet<String> = api.into_iter().filter(|part| !is_listed(part)).collect();
-    let mut plans: Vec<_> = (0..400).map(Scenario::draw).map(|p| (features(&p), p)).collect();
+    let mut plans: Vec<_> = (0..400).map(ClusterPlan::draw).map(|p| (features(&p), p)).collect();
     let mut tried = BTreeSet::new();
     for _ in 0..30 {
         plans.sort_by_cached_key(|(features, _)| features.difference(&tried).count());
@@ -103,7 +103,7 @@ fn every_route_parameter_and_ring_operation_is_drawn_or_listed() {
         }
         tried.extend(features);
         plan.about = RECORDED.to_owned();
-        run_scenario(&plan, Keeping::Nothing);
+        run_version(&plan, Keeping::Nothing, None);
         for part in lock(&SENT).drain(..).flat_map(|request| used(&document, &request)) {
             assert!(!is_listed(&part), "seed {} sends {part}: remove it from NOT_DRAWN", plan.seed);
             missing.remove(&part);
@@ -120,14 +120,14 @@ fn is_listed(part: &str) -> bool {
 }
 
 /// What sets `plan` apart. It only serves to choose few seeds that send much.
-fn features(plan: &Scenario) -> BTreeSet<String> {
-    let commands = serde_json::to_string(&(&plan.changes, &plan.extras.change_options)).unwrap();
+fn features(plan: &ClusterPlan) -> BTreeSet<String> {
+    let commands = serde_json::to_string(&(&plan.changes, &plan.change_options)).unwrap();
     let words = commands.split(|letter: char| !letter.is_alphabetic());
     let mut found: BTreeSet<String> = words.map(str::to_owned).collect();
-    found.extend(["stops"].iter().zip(&plan.extras.stops).map(|(word, _)| (*word).to_owned()));
-    found.extend(plan.extras.registers.map(|_| "registers".to_owned()));
-    found.extend(plan.extras.registers.and_then(|one| one.bulk).map(|_| "bulk".to_owned()));
-    found.extend(plan.extras.creations.first().map(|_| "creations".to_owned()));
+    found.extend(["stops"].iter().zip(&plan.stops).map(|(word, _)| (*word).to_owned()));
+    found.extend(plan.registers.map(|_| "registers".to_owned()));
+    found.extend(plan.registers.and_then(|one| one.bulk).map(|_| "bulk".to_owned()));
+    found.extend(plan.creations.first().map(|_| "creations".to_owned()));
     let snapshots = plan.faults.iter().filter(|fault| fault.what.name() == "restored_snapshot");
     found.extend(snapshots.map(|_| "snapshot".to_owned()));
     for op in &plan.operations {
@@ -137,7 +137,7 @@ fn features(plan: &Scenario) -> BTreeSet<String> {
             continue;
         }
         let is_each = op.level == Some(Level::Each) && op.action == Action::Get;
-        let is_global = plan.extras.global_clients.contains(&op.client);
+        let is_global = plan.global_clients.contains(&op.client);
         let parameters = [
             op.level.is_some(),
             op.sloppy.is_some(),
@@ -179,7 +179,7 @@ impl run::Workload for Fetch {
 }
 
 fn openapi() -> Value {
-    let mut plan = Scenario::from_json(include_str!("canonical.json")).unwrap();
+    let mut plan = ClusterPlan::from_json(include_str!("canonical.json")).unwrap();
     plan.faults.clear();
     let processes = Processes::new(Arc::new(plan.clone()), Arc::new(Starling), None);
     let keeping = (starling_harness::subject::Keeping::Nothing, &[][..]);

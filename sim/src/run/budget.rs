@@ -11,7 +11,7 @@ pub(super) use starling_harness::run::READY_MS;
 
 use crate::history::{Hints, HintsLeft, Membership, Rules, View};
 use crate::observed::contract::GRACE_NS;
-use crate::plan::{ClientPlan, FaultKind, Link, Links, Plan, Scenario, Settings};
+use crate::plan::{ClientPlan, ClusterPlan, Link, Links, Settings, StoreFault};
 
 /// The longest time from an ack to its fsync with `sync: interval`.
 const SYNC_LAG_NS: u64 = 10_000_000;
@@ -64,7 +64,7 @@ pub(super) const REMOVE_MS: u64 = 20_000;
 
 /// The longest time from one change of the ring to the next, and from the last one until its data
 /// has moved, once every node is ready. After a disaster, copies are rebuilt first.
-pub(super) fn move_time(plan: &Scenario) -> Duration {
+pub(super) fn move_time(plan: &ClusterPlan) -> Duration {
     let recovery_ns = if plan.is_within_budget() { 0 } else { GRACE_NS };
     Duration::from_secs(60) + Duration::from_nanos(recovery_ns)
 }
@@ -88,48 +88,48 @@ pub(super) const SAMPLE_MS: u64 = 1_000;
 pub(super) const DRAIN_MS: u64 = 30_000;
 
 /// The period in which replicas compare what they hold.
-pub(super) fn period_ms(plan: &Plan) -> u64 {
+pub(super) fn period_ms(plan: &ClusterPlan) -> u64 {
     plan.settings.anti_entropy_ms.unwrap_or(ANTI_ENTROPY_MS)
 }
 
 /// The longest time until replicas are equal after every node is ready. Each pair compares each
 /// partition once in a period, after trees are built and hints are delivered.
-pub(super) fn converge_ms(plan: &Plan) -> u64 {
+pub(super) fn converge_ms(plan: &ClusterPlan) -> u64 {
     repair_steps(plan) * period_ms(plan) + DRAIN_MS
 }
 
 /// The longest time until a write that one replica has is on all that are up. An exchange skips the
 /// writes of the last 2 s, and a node looks at its schedule once a second.
-pub(super) fn repair_ns(plan: &Plan) -> u64 {
+pub(super) fn repair_ns(plan: &ClusterPlan) -> u64 {
     repair_steps(plan) * ((period_ms(plan) + 3_000) * 1_000_000 + links_ns(plan))
 }
 
 /// The longest time until `count` hints have reached owners that are up and connected. Their holder
 /// looks once a second. It then sends at least one for each round trip, or 200 a second.
-pub(super) fn hints_ns(plan: &Plan, count: u64) -> u64 {
+pub(super) fn hints_ns(plan: &ClusterPlan, count: u64) -> u64 {
     1_250_000_000 + links_ns(plan) + count * (2 * slowest_us(plan) * 1_000 + work_ns(plan))
 }
 
 /// The longest time from an ack until there is a hint for a replica that is down.
-pub(super) fn hinted_ns(plan: &Plan) -> u64 {
+pub(super) fn hinted_ns(plan: &ClusterPlan) -> u64 {
     500_000_000 + links_ns(plan) / 4
 }
 
 /// The longest time until a node is connected to one that it sees as up: an attempt that was under
 /// way fails, and the next one follows a pause. A hint that needs several nodes has failed while
 /// one was down, and pauses for up to 5 s.
-pub(super) fn resume_ns(plan: &Plan) -> u64 {
+pub(super) fn resume_ns(plan: &ClusterPlan) -> u64 {
     if plan.changes.is_empty() && repair_steps(plan) == 1 { 3_000_000_000 } else { 8_000_000_000 }
 }
 
 /// The longest time in which a request to a healthy core may fail, however often it is repeated.
-pub(super) fn response_ns(plan: &Plan) -> u64 {
+pub(super) fn response_ns(plan: &ClusterPlan) -> u64 {
     2_000_000_000 + links_ns(plan)
 }
 
 /// The longest time of one among many requests for a key, if disks are so many times as `slow`. It
 /// does not depend on their number: they share syncs and proposals.
-pub(super) fn crowd_ns(plan: &Plan, slow: u64) -> u64 {
+pub(super) fn crowd_ns(plan: &ClusterPlan, slow: u64) -> u64 {
     work_ns(plan)
         + 20 * slow * 1_000_000
         + links_ns(plan)
@@ -137,22 +137,22 @@ pub(super) fn crowd_ns(plan: &Plan, slow: u64) -> u64 {
 }
 
 /// The time after the last fault in which a core recovers, and finds the other nodes down.
-pub(super) fn settle_ns(plan: &Plan) -> u64 {
+pub(super) fn settle_ns(plan: &ClusterPlan) -> u64 {
     calm_ns(plan).max(RECOVERY_NS + held_up_ms(plan) * 1_000_000 + links_ns(plan))
 }
 
 /// The time after the last fault from which on all beliefs about members must be right.
-pub(super) fn calm_ns(plan: &Plan) -> u64 {
+pub(super) fn calm_ns(plan: &ClusterPlan) -> u64 {
     down_within_ns(plan) + held_up_ms(plan) * 1_000_000 + links_ns(plan)
 }
 
 /// The time that a new connection and a few calls spend on links.
-fn links_ns(plan: &Plan) -> u64 {
+fn links_ns(plan: &ClusterPlan) -> u64 {
     20 * slowest_us(plan) * 1_000
 }
 
 /// The number of exchanges in a row that bring a write to all replicas.
-fn repair_steps(plan: &Plan) -> u64 {
+fn repair_steps(plan: &ClusterPlan) -> u64 {
     // With several datacenters: inside one, to the next, and inside that.
     let joined = plan.changes.iter().flat_map(|change| change.join.iter().copied());
     let nodes = plan.owners().into_iter().chain(joined);
@@ -163,13 +163,13 @@ fn repair_steps(plan: &Plan) -> u64 {
 
 /// The longest time that a client of the plan waits. Nodes let no request take longer, so the quiet
 /// time of a tombstone follows from it.
-pub(super) fn request_max_ms(plan: &Plan) -> u64 {
+pub(super) fn request_max_ms(plan: &ClusterPlan) -> u64 {
     let patience = plan.clients.iter().map(|client| client.patience_ms);
     patience.chain([plan.settings.request_timeout_ms]).max().unwrap_or(1_000)
 }
 
 /// The settings of the observer. It waits as long as nodes allow.
-pub(super) fn observer(plan: &Plan) -> ClientPlan {
+pub(super) fn observer(plan: &ClusterPlan) -> ClientPlan {
     let patience_ms = request_max_ms(plan);
     ClientPlan {
         retries: 0,
@@ -183,12 +183,12 @@ pub(super) fn observer(plan: &Plan) -> ClientPlan {
 
 /// The longest time until all deleted keys are collected, once every member is up and no hint is
 /// left. A tombstone must be found, wait for the round before, and then for its own quiet time.
-pub(super) fn collect_ms(plan: &Plan) -> u64 {
+pub(super) fn collect_ms(plan: &ClusterPlan) -> u64 {
     quiet_ms(plan) * 5 / 2 + 10_000
 }
 
 /// The time within which all requests and messages that are under way have ended.
-pub(super) fn quiet_ms(plan: &Plan) -> u64 {
+pub(super) fn quiet_ms(plan: &ClusterPlan) -> u64 {
     request_max_ms(plan) + QUIET_MS
 }
 
@@ -199,7 +199,7 @@ pub(super) const fn give_up_ms(patience_ms: u64) -> u64 {
 }
 
 /// The durations and limits that the oracle uses.
-pub(super) fn rules(plan: &Plan) -> Rules {
+pub(super) fn rules(plan: &ClusterPlan) -> Rules {
     Rules {
         sync_always: plan.settings.sync_always,
         sync_lag_ns: SYNC_LAG_NS,
@@ -232,7 +232,7 @@ pub(super) fn rules(plan: &Plan) -> Rules {
 /// Where the ring changes, a write may wait for a hand-over: its next holder asks for the last
 /// writes and for the replica, and then the request goes there: 14 more crossings, and 10 more
 /// syncs.
-fn answer_ns(plan: &Plan) -> u64 {
+fn answer_ns(plan: &ClusterPlan) -> u64 {
     let Links { within_zone, across_zones, clients, .. } = plan.links;
     let apart = plan.nodes.iter().any(|node| node.zone != plan.nodes[0].zone);
     let between_us = if apart { across_zones.delay_max_us } else { 0 };
@@ -242,7 +242,7 @@ fn answer_ns(plan: &Plan) -> u64 {
 }
 
 /// The part of [`answer_ns`] that is not spent on links.
-pub(super) fn work_ns(plan: &Plan) -> u64 {
+pub(super) fn work_ns(plan: &ClusterPlan) -> u64 {
     let syncs = if plan.changes.is_empty() { 20 } else { 30 };
     // A copy, and the flush that makes room for it, may each pause on a rare path.
     let pauses = if plan.rare.is_empty() { 0 } else { 2 };
@@ -250,7 +250,7 @@ pub(super) fn work_ns(plan: &Plan) -> u64 {
 }
 
 /// The least number of siblings that can be too large together.
-fn fewest_siblings_too_large(plan: &Plan) -> u32 {
+fn fewest_siblings_too_large(plan: &ClusterPlan) -> u32 {
     // The most bytes that an object needs for a sibling beside its value.
     const BESIDE: u64 = 59;
     let Settings { pair_bytes_max, object_bytes_max, .. } = plan.settings;
@@ -269,7 +269,7 @@ fn fewest_siblings_too_large(plan: &Plan) -> u32 {
 ///
 /// With several datacenters it may take three times as long. A node that is alone with a dead one
 /// needs the suspicion of a node elsewhere, which probes it much later.
-pub(super) fn down_within_ns(plan: &Plan) -> u64 {
+pub(super) fn down_within_ns(plan: &ClusterPlan) -> u64 {
     let interval_ms = plan.settings.gossip_interval_ms.unwrap_or(GOSSIP_INTERVAL_MS);
     let has_far = plan.nodes.iter().any(|node| node.datacenter != plan.nodes[0].datacenter);
     let factor = if has_far || plan.links.across_datacenters.is_some() { 3 } else { 1 };
@@ -278,12 +278,12 @@ pub(super) fn down_within_ns(plan: &Plan) -> u64 {
 
 /// The longest time until all members are up everywhere after healing: the time to notice that one
 /// is gone, and the longest pause before a node that is down is asked again.
-pub(super) fn agree_within_ns(plan: &Plan) -> u64 {
+pub(super) fn agree_within_ns(plan: &ClusterPlan) -> u64 {
     2 * down_within_ns(plan)
 }
 
 /// What the oracle needs to judge beliefs. The trace has the rest.
-pub(super) fn membership(plan: &Plan, views: Vec<View>) -> Membership {
+pub(super) fn membership(plan: &ClusterPlan, views: Vec<View>) -> Membership {
     Membership {
         views,
         members: plan.nodes.len() as u32,
@@ -297,21 +297,21 @@ pub(super) fn membership(plan: &Plan, views: Vec<View>) -> Membership {
 
 /// How long a request may still change something after its client gave up. It may wait on a slow
 /// link, and a node then works on it until its deadline.
-pub(super) fn straggler_ms(plan: &Plan) -> u64 {
+pub(super) fn straggler_ms(plan: &ClusterPlan) -> u64 {
     held_up_ms(plan) + request_max_ms(plan)
 }
 
 /// The longest delay that a slow link of the plan adds; 0: no link is slow.
-fn held_up_ms(plan: &Plan) -> u64 {
+fn held_up_ms(plan: &ClusterPlan) -> u64 {
     let slow = plan.faults.iter().filter_map(|fault| {
-        let FaultKind::SlowLink { extra_ms, .. } = fault.what else { return None };
+        let StoreFault::SlowLink { extra_ms, .. } = fault.what else { return None };
         Some(2 * extra_ms)
     });
     slow.max().unwrap_or(0)
 }
 
 /// What the oracle needs to judge hints. The trace has the rest.
-pub(super) fn hints(plan: &Plan, left: Option<Vec<HintsLeft>>) -> Hints {
+pub(super) fn hints(plan: &ClusterPlan, left: Option<Vec<HintsLeft>>) -> Hints {
     Hints {
         left,
         age_ns: plan.settings.hint_age_s.unwrap_or(HINT_AGE_S) * 1_000_000_000,
@@ -322,7 +322,7 @@ pub(super) fn hints(plan: &Plan, left: Option<Vec<HintsLeft>>) -> Hints {
 }
 
 /// The longest delay of a packet on a link without a fault.
-fn slowest_us(plan: &Plan) -> u64 {
+fn slowest_us(plan: &ClusterPlan) -> u64 {
     let links = [plan.links.within_zone, plan.links.across_zones, plan.links.clients];
     links
         .iter()
@@ -338,10 +338,10 @@ mod tests {
 
     #[test]
     fn a_ring_change_gets_the_grace_only_beyond_the_budget() {
-        let mut plan = Scenario::from_json(include_str!("canonical.json")).unwrap();
+        let mut plan = ClusterPlan::from_json(include_str!("canonical.json")).unwrap();
         for (node, expected_s) in [(1, 60), (2, 150)] {
-            let what = crate::plan::FaultKind::WipedDisk { node: crate::machine::NodeNo(node) };
-            let fault = crate::plan::Fault { what, ..plan.faults[0].clone() };
+            let what = crate::plan::StoreFault::WipedDisk { node: crate::machine::NodeNo(node) };
+            let fault = crate::plan::PlannedFault { what, ..plan.faults[0].clone() };
             plan.faults.push(fault);
             assert_eq!(move_time(&plan).as_secs(), expected_s);
         }
@@ -349,11 +349,12 @@ mod tests {
 
     #[test]
     fn a_datacenter_that_joins_counts_for_convergence() {
-        let adds_second = |plan: &Plan| {
+        let adds_second = |plan: &ClusterPlan| {
             let mut joined = plan.changes.iter().flat_map(|change| &change.join);
             plan.datacenters() == 1 && joined.any(|node| plan.nodes[node.index()].datacenter == 2)
         };
-        let mut plan = (1..1_000).map(crate::plan::draw).find(adds_second).expect("such a seed");
+        let mut plan =
+            (1..1_000).map(ClusterPlan::draw_basic).find(adds_second).expect("such a seed");
         assert_eq!(converge_ms(&plan), 3 * period_ms(&plan) + DRAIN_MS);
         plan.changes.clear();
         assert_eq!(converge_ms(&plan), period_ms(&plan) + DRAIN_MS);

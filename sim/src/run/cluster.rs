@@ -24,7 +24,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::history::{Disturbance, Effect, HintsLeft, Sample, View};
 use crate::machine::NodeNo;
-use crate::plan::Scenario;
+use crate::plan::ClusterPlan;
 
 use super::clients::used_keys::UsedKeys;
 use super::{budget, lock};
@@ -46,7 +46,7 @@ const EXTRAS: u8 = 4;
 /// The machines of a run.
 pub(super) struct Cluster {
     machines: Arc<run::Cluster>,
-    pub(super) plan: Arc<Scenario>,
+    pub(super) plan: Arc<ClusterPlan>,
     /// The keys of the plan.
     pub(super) keys: Arc<[String]>,
     pub(super) used_keys: Arc<UsedKeys>,
@@ -71,7 +71,7 @@ impl Cluster {
     /// Adds the machines of operators to those of the harness.
     pub(super) fn build(machines: &Arc<run::Cluster>, processes: Arc<Processes>) -> Arc<Self> {
         let plan = Arc::clone(&processes.plan);
-        if plan.extras.names.is_some_and(|names| names.dual_stack) {
+        if plan.names.is_some_and(|names| names.dual_stack) {
             for node in plan.node_numbers() {
                 starling_world::net::names::add_ipv6_record(machines.node_machine(node));
             }
@@ -268,7 +268,7 @@ impl Cluster {
         let Ok(Ok(gauges)) = time::timeout(limit, answered).await else { return };
         let at_ns = starling_world::now();
         // A start replays all that the larger memtables of the first process held.
-        let replayed = self.plan.extras.first_memtable_bytes.unwrap_or(0) * 13 / 4;
+        let replayed = self.plan.first_memtable_bytes.unwrap_or(0) * 13 / 4;
         lock(&self.samples).extend(gauges.into_iter().map(|gauge| Sample {
             at_ns,
             node,

@@ -13,7 +13,7 @@ use starling_world::{time, trace};
 use super::budget;
 use crate::events;
 use crate::events::node::{CandidatesFull, TombstoneCollected};
-use crate::plan::Plan;
+use crate::plan::ClusterPlan;
 
 /// The most rounds, so that keys which keep coming back end a run too.
 const ROUNDS_MAX: u64 = 100;
@@ -38,7 +38,7 @@ enum Status {
 
 impl Deadline {
     /// A deadline whose first round begins in `after_ms`.
-    pub(super) fn new(plan: &Plan, after_ms: u64) -> Self {
+    pub(super) fn new(plan: &ClusterPlan, after_ms: u64) -> Self {
         let round_ms = budget::collect_ms(plan);
         Self {
             start: time::now(),

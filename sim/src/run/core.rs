@@ -64,7 +64,7 @@ pub(super) fn hold_pauses(cluster: &Cluster) -> Arc<()> {
         }
     }
     let lasting = Arc::new(());
-    for outage in cluster.plan.extras.outages.iter().filter(|outage| outage.how == How::Pause) {
+    for outage in cluster.plan.outages.iter().filter(|outage| outage.how == How::Pause) {
         hold(cluster.node_machine(outage.node), Arc::downgrade(&lasting));
     }
     lasting
@@ -116,11 +116,11 @@ pub(super) async fn run(cluster: &Arc<Cluster>, from_ns: u64) -> Core {
     waits
         .extend([early, hints].map(|wait| Wait { obstacle: wait.obstacle.or(redirected), ..wait }));
     waits.push(repair);
-    let missed = match plan.extras.contract {
+    let missed = match plan.contract {
         Some(_) => missed::write(cluster, &nodes).await,
         None => Vec::new(),
     };
-    let outside = plan.extras.outages.iter().map(|outage| outage.node).collect();
+    let outside = plan.outages.iter().map(|outage| outage.node).collect();
     Core { nodes, outside, from_ns, until_ns: starling_world::now(), waits, missed }
 }
 

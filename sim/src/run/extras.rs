@@ -9,32 +9,32 @@ use super::cluster::neighbor;
 use super::cluster::{Cluster, add_machine};
 use super::operator::{inspections, stops};
 use crate::events;
-use crate::plan::Plan;
+use crate::plan::ClusterPlan;
 
 /// Starts the operators and the second cluster. The plan's times count from `start_ns`.
 pub(super) fn start(cluster: &Arc<Cluster>, start_ns: u64) {
     let plan = &cluster.plan;
     count_rare_cluster(plan);
-    if let Some(access) = plan.extras.access {
+    if let Some(access) = plan.access {
         let (cluster, end_ns) = (Arc::clone(cluster), start_ns + plan.length.faults_ms * 1_000_000);
         machine::start(add_machine("prober", 1), move || probes::run(cluster, access, end_ns));
     }
-    if !plan.extras.stops.is_empty() {
+    if !plan.stops.is_empty() {
         task::spawn(stops::run(Arc::clone(cluster), add_machine("stop operator", 2), start_ns));
     }
     let end_ns = start_ns + plan.length.faults_ms * 1_000_000;
-    if let Some(every_ms) = plan.extras.inspect_every_ms {
+    if let Some(every_ms) = plan.inspect_every_ms {
         let cluster = Arc::clone(cluster);
         let inspect = move || inspections::run(cluster, every_ms, end_ns);
         machine::start(add_machine("inspector", 1_000), inspect);
     }
-    if let Some(planned) = plan.extras.neighbor {
+    if let Some(planned) = plan.neighbor {
         let machines = [add_machine("neighbor seed", 1_001), add_machine("namesake", 1_002)];
         task::spawn(neighbor::run(Arc::clone(cluster), planned, machines, end_ns));
     }
 }
 
-fn count_rare_cluster(plan: &Plan) {
+fn count_rare_cluster(plan: &ClusterPlan) {
     let (owners, wan) = (plan.owners(), plan.links.across_datacenters);
     let inside =
         |at| owners.iter().filter(|node| plan.nodes[node.index()].datacenter == at).count();

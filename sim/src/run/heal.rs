@@ -15,7 +15,7 @@ use crate::history::{
     View,
 };
 use crate::machine::NodeNo;
-use crate::plan::{Plan, Scenario};
+use crate::plan::ClusterPlan;
 
 use super::budget;
 use super::clients::client::Session;
@@ -50,7 +50,7 @@ pub(super) struct Healed {
 ///
 /// Does nothing if `stuck` has a sentence. Adds a sentence for what did not happen in time.
 pub(super) async fn heal(
-    plan: &Arc<Scenario>,
+    plan: &Arc<ClusterPlan>,
     cluster: &Arc<Cluster>,
     recorder: &Arc<Recorder>,
     (abilities, changes): (Abilities, &mut Option<Changes>),
@@ -78,7 +78,7 @@ pub(super) async fn heal(
 
 /// Waits until the ring is closed. Then no node but the home replicas holds a key.
 async fn settle_ring(
-    plan: &Plan,
+    plan: &ClusterPlan,
     cluster: &Cluster,
     recorder: &Recorder,
     changes: &mut Changes,
@@ -106,7 +106,7 @@ async fn settle_ring(
 }
 
 async fn mend(
-    plan: &Arc<Scenario>,
+    plan: &Arc<ClusterPlan>,
     cluster: &Arc<Cluster>,
     recorder: &Arc<Recorder>,
     (abilities, since_ns): (Abilities, u64),
@@ -153,7 +153,7 @@ async fn mend(
 }
 
 /// What each node lists, once all list the same members as up or the time is over.
-async fn settled_views(plan: &Plan, cluster: &Cluster) -> Result<Vec<View>, String> {
+async fn settled_views(plan: &ClusterPlan, cluster: &Cluster) -> Result<Vec<View>, String> {
     let within = Duration::from_nanos(budget::agree_within_ns(plan));
     let (half, deadline) = (time::now() + within / 2, time::now() + within);
     let mut earlier = Vec::new();
@@ -189,7 +189,7 @@ fn without_news(mut views: Vec<View>, earlier: &[View]) -> Vec<View> {
 }
 
 /// The hints that are left, once there are none or the time is over.
-async fn drained_hints(plan: &Plan, cluster: &Cluster) -> Result<Vec<HintsLeft>, String> {
+async fn drained_hints(plan: &ClusterPlan, cluster: &Cluster) -> Result<Vec<HintsLeft>, String> {
     let deadline = time::now() + Duration::from_millis(budget::DRAIN_MS);
     loop {
         let mut left = Vec::new();
@@ -222,7 +222,7 @@ async fn unrepaired(cluster: &Cluster, recorder: &Recorder) -> Result<Vec<Unrepa
 /// Returns how long that took since `since_ns` (`None`: longer than allowed), and the copies.
 /// Taking the copies reads them, so it also finds damage.
 async fn converged(
-    plan: &Plan,
+    plan: &ClusterPlan,
     cluster: &Cluster,
     recorder: &Recorder,
     since_ns: u64,
@@ -280,7 +280,7 @@ async fn all_collected(
 }
 
 /// Checks that every tree is built, and is the one that a scan of the data gives.
-async fn hold_trees_against_data(plan: &Plan, cluster: &Cluster) -> Result<(), String> {
+async fn hold_trees_against_data(plan: &ClusterPlan, cluster: &Cluster) -> Result<(), String> {
     let deadline = time::now() + Duration::from_millis(budget::REPAIR_MS);
     for node in plan.node_numbers() {
         loop {
@@ -320,7 +320,7 @@ pub(super) fn show(bytes: Option<&[u8]>, recorder: &Recorder) -> Result<Got, Str
 /// Reads every key with `r=all` as the observer, each from the next node, until it has an answer.
 /// Returns the answered reads in the order of the keys.
 async fn read_everything(
-    plan: &Arc<Scenario>,
+    plan: &Arc<ClusterPlan>,
     cluster: &Arc<Cluster>,
     recorder: &Arc<Recorder>,
 ) -> Result<Vec<OpId>, String> {
@@ -335,7 +335,7 @@ async fn read_everything(
     answered.await.expect("the observer's machine is never stopped")
 }
 
-async fn read_each(plan: &Plan, session: &mut Session) -> Result<Vec<OpId>, String> {
+async fn read_each(plan: &ClusterPlan, session: &mut Session) -> Result<Vec<OpId>, String> {
     let mut reads = Vec::new();
     for (place, key) in plan.keys().iter().enumerate() {
         let node = NodeNo::at_index(place % plan.nodes.len());

@@ -65,7 +65,7 @@ use crate::observed::Observed;
 
 use crate::oracle::{self, Violation};
 use crate::page::Record;
-use crate::plan::{FaultKind, Plan, Scenario};
+use crate::plan::{ClusterPlan, Plan, Scenario, StoreFault};
 use crate::report::Measured;
 
 pub use cluster::mixed::Boot;
@@ -120,35 +120,33 @@ impl From<subject::Keeping> for Keeping {
 
 /// Runs `plan` with Starling's nodes and judges it.
 pub fn run(plan: &Plan, keeping: Keeping) -> Ended {
-    run_scenario(&plan.clone().into(), keeping)
+    run_nodes(&plan.whole(), keeping, Arc::new(Starling))
 }
 
 /// Runs all that a plan file holds with Starling's nodes, and judges it.
 pub fn run_scenario(plan: &Scenario, keeping: Keeping) -> Ended {
-    run_nodes(plan, keeping, Arc::new(Starling))
+    run_nodes(&plan.whole(), keeping, Arc::new(Starling))
 }
 
 /// Runs `plan` with nodes of today's version and of the one that `before` boots.
 pub fn run_mixed(plan: &Plan, keeping: Keeping, before: &Boot) -> Ended {
-    run_version(&plan.clone().into(), keeping, Some(before)).into_ended()
+    run_version(&plan.whole(), keeping, Some(before)).into_ended()
 }
 
 /// Runs `plan` with today's nodes, and with earlier ones if `before` boots them. A panic ends the
 /// run with the verdict `crash`.
-pub(crate) fn run_version(plan: &Scenario, keeping: Keeping, before: Option<&Boot>) -> Finished {
+pub(crate) fn run_version(plan: &ClusterPlan, keeping: Keeping, before: Option<&Boot>) -> Finished {
     let Some(before) = before else { return execute(plan, keeping, Arc::new(Starling), None) };
-    let reseed = plan.extras.reseed.clone();
-    let mut plan = Scenario::from(plan.plan.clone());
-    plan.extras.reseed = reseed;
+    let mut plan = ClusterPlan { reseed: plan.reseed.clone(), ..plan.clone().into_basic() };
     // A restart may be a downgrade, and c791a8d cannot read renewals.
     plan.operations.retain(|operation| !operation.is_renewal());
     // c791a8d loses keys when several directories are restored.
-    plan.faults.retain(|fault| !matches!(fault.what, FaultKind::ClusterRestore { .. }));
+    plan.faults.retain(|fault| !matches!(fault.what, StoreFault::ClusterRestore { .. }));
     execute(&plan, keeping, Arc::new(Mixed::new(plan.seed, Arc::clone(before))), None)
 }
 
 /// Runs `plan` with `nodes` that answer as Starling's do.
-fn run_nodes(plan: &Scenario, keeping: Keeping, nodes: Arc<dyn Nodes>) -> Ended {
+fn run_nodes(plan: &ClusterPlan, keeping: Keeping, nodes: Arc<dyn Nodes>) -> Ended {
     execute(plan, keeping, nodes, None).into_ended()
 }
 
@@ -215,7 +213,7 @@ static KINDS: LazyLock<Vec<&'static str>> = LazyLock::new(observe::kinds);
 
 /// Runs `plan` in a world of its own, and judges it.
 fn execute(
-    plan: &Scenario,
+    plan: &ClusterPlan,
     keeping: Keeping,
     nodes: Arc<dyn Nodes>,
     performer: Option<story::Performer>,
@@ -281,7 +279,7 @@ fn describe(event: &Event) -> Option<String> {
 }
 
 /// Adds to the evidence what nodes noted, as far as it has a place for it.
-fn take_claims(plan: &Plan, driven: &mut Driven, trace: &Trace) {
+fn take_claims(plan: &ClusterPlan, driven: &mut Driven, trace: &Trace) {
     let Driven { evidence: Observed { evidence, .. }, values, tells_steps, .. } = driven;
     let claims = Claims::read(plan, &evidence.history.keys, trace);
     let most_siblings = samples::most_siblings(plan, &evidence.history, &claims.found);

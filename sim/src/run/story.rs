@@ -26,10 +26,10 @@ use super::clients::client::Session;
 use super::cluster::Cluster;
 use super::cluster::node::Starling;
 use super::{Finished, Keeping, execute, lock};
-use crate::events::{machine_name, world};
+use crate::events::world;
 use crate::mutants;
 use crate::page::Record;
-use crate::plan::Scenario;
+use crate::plan::ClusterPlan;
 
 /// The key of all stories. With [`PARTITIONS`], its home replicas are n1, n2 and n3, in this order.
 const KEY: &str = "cart/40";
@@ -95,7 +95,7 @@ impl Story {
         self.snapshot = Some(check);
     }
 
-    fn perform(&self, plan: &Scenario, keeping: Keeping) -> Finished {
+    fn perform(&self, plan: &ClusterPlan, keeping: Keeping) -> Finished {
         let script = Arc::clone(self.script.as_ref().expect("a story needs a `script`"));
         let end = Arc::new(Mutex::new(None));
         let ended = Arc::clone(&end);
@@ -142,7 +142,7 @@ impl Story {
                 }
                 Some((text, None)) => text.clone(),
                 None if shown.0.contains(&&*event.kind) => {
-                    format!("  {} {words}", machine_name(&plan, event.machine))
+                    format!("  {} {words}", plan.machine_name(event.machine))
                 }
                 None => continue,
             };
@@ -199,7 +199,7 @@ impl Simulation for Story {
 }
 
 impl Subject for Story {
-    type Plan = Scenario;
+    type Plan = ClusterPlan;
     type Flags = NoFlags;
 
     fn catalog(&self) -> Catalog {
@@ -207,22 +207,22 @@ impl Subject for Story {
         Catalog { invariants, mutants: mutants::all().collect(), ..Catalog::default() }
     }
 
-    fn draw(&self, seed: u64) -> Scenario {
+    fn draw(&self, seed: u64) -> ClusterPlan {
         let mut plan = self.plan.clone();
         plan["seed"] = seed.into();
         self.read(&plan.to_string()).unwrap_or_else(|error| panic!("the story cannot run: {error}"))
     }
 
-    fn read(&self, text: &str) -> Result<Scenario, PlanError> {
-        Scenario::from_json(text)
+    fn read(&self, text: &str) -> Result<ClusterPlan, PlanError> {
+        ClusterPlan::from_json(text)
     }
 
-    fn run(&self, plan: &Scenario, keeping: subject::Keeping) -> (Report, Vec<String>) {
+    fn run(&self, plan: &ClusterPlan, keeping: subject::Keeping) -> (Report, Vec<String>) {
         let finished = self.perform(plan, keeping.into());
         (finished.report, finished.lines)
     }
 
-    fn story(&self, plan: &Scenario) -> page::Story {
+    fn story(&self, plan: &ClusterPlan) -> page::Story {
         let (report, remains) = guarded_with(|| {
             let finished = self.perform(plan, Keeping::Trace);
             (finished.report, finished.remains)

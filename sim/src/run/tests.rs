@@ -23,7 +23,7 @@ use starling_world::task;
 
 use crate::events::STEPS;
 use crate::machine::NodeNo;
-use crate::plan::{self, Action, Context, Level, Plan, Settings};
+use crate::plan::{Action, ClusterPlan, Context, Level, Settings};
 use crate::report::{Report, Verdict};
 
 use super::cluster::nodes::{Abilities, Gauge, Nodes, Question, Site};
@@ -88,7 +88,7 @@ impl Nodes for OneMap {
 async fn answer_questions(
     mut questions: tokio::sync::mpsc::UnboundedReceiver<Question>,
     map: Arc<Mutex<Map>>,
-    plan: Arc<crate::plan::Scenario>,
+    plan: Arc<crate::plan::ClusterPlan>,
 ) {
     while let Some(question) = questions.recv().await {
         match question {
@@ -133,7 +133,7 @@ async fn answer_questions(
 async fn serve(
     request: Request<Incoming>,
     map: &Mutex<Map>,
-    plan: &Plan,
+    plan: &ClusterPlan,
     bug: Bug,
 ) -> Response<Full<Bytes>> {
     if request.uri().path() == "/health/ready" {
@@ -235,14 +235,13 @@ fn status(code: u16, body: Bytes, context: Option<&CausalContext>) -> Response<F
     response.body(Full::new(body)).unwrap()
 }
 
-fn run(plan: &Plan, bug: Bug) -> Report {
-    run_nodes(&plan.clone().into(), Keeping::Nothing, Arc::new(OneMap { bug, map: Arc::default() }))
-        .report
+fn run(plan: &ClusterPlan, bug: Bug) -> Report {
+    run_nodes(plan, Keeping::Nothing, Arc::new(OneMap { bug, map: Arc::default() })).report
 }
 
 /// The plan of `seed`, without what the one map does not support.
-fn draw(seed: u64) -> Plan {
-    let mut plan = plan::draw(seed);
+fn draw(seed: u64) -> ClusterPlan {
+    let mut plan = ClusterPlan::draw_basic(seed);
     plan.settings.last_write.clear();
     plan.settings.tls = false;
     // The map refuses no pair for its size, and no context for its key.
@@ -260,11 +259,11 @@ fn draw(seed: u64) -> Plan {
 }
 
 /// This store knows nothing of datacenters, nor of rings that change.
-fn plans() -> impl Iterator<Item = Plan> {
+fn plans() -> impl Iterator<Item = ClusterPlan> {
     (0..).map(draw).filter(|plan| plan.datacenters() == 1 && plan.changes.is_empty())
 }
 
-fn busy_plan() -> Plan {
+fn busy_plan() -> ClusterPlan {
     plans().find(|plan| plan.faults.is_empty() && plan.operations.len() > 400).unwrap()
 }
 
@@ -281,7 +280,7 @@ fn a_store_without_bugs_passes_under_all_faults() {
 #[test]
 fn the_final_reads_wait_until_the_nodes_must_have_recovered() {
     let (plan, store) = (canonical_plan(), OneMap { bug: Bug::None, map: Arc::default() });
-    let ended = run_nodes(&plan.clone().into(), Keeping::Nothing, Arc::new(store));
+    let ended = run_nodes(&plan, Keeping::Nothing, Arc::new(store));
     let evidence = ended.record().evidence;
     let read = evidence.finals[0].read;
     let read = evidence.history.ops.iter().find(|op| op.id == read).unwrap();
@@ -310,15 +309,16 @@ fn a_panic_in_a_node_ends_the_run() {
 
 /// The small canonical plan: three real nodes, one of which crashes right after it wrote to its
 /// log, and one client that writes, reads, updates and deletes.
-fn canonical_plan() -> Plan {
-    let mut plan = Plan::from_json(include_str!("canonical.json")).unwrap();
+fn canonical_plan() -> ClusterPlan {
+    let mut plan = ClusterPlan::from_json(include_str!("canonical.json")).unwrap();
     plan.about.clear();
     plan
 }
 
 #[test]
 fn the_trace_of_the_canonical_plan_is_known() {
-    let super::Ended { report, lines: trace, .. } = super::run(&canonical_plan(), Keeping::Trace);
+    let super::Ended { report, lines: trace, .. } =
+        super::run(&canonical_plan().into(), Keeping::Trace);
     assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation);
     // Packets, disk calls, single steps and times change with every detail of the code. The other
     // events do not.

@@ -25,11 +25,11 @@ use crate::observed::core::Core;
 use crate::observed::{Leftover, Observed};
 
 use crate::observed::operator::BucketProbe;
-use crate::plan::Scenario;
+use crate::plan::ClusterPlan;
 
 /// The state of a run between its phases.
 pub(super) struct Workload {
-    plan: Arc<Scenario>,
+    plan: Arc<ClusterPlan>,
     abilities: Abilities,
     cluster: Arc<Cluster>,
     faults: Arc<Faults>,

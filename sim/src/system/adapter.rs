@@ -15,7 +15,7 @@ use starling_harness::{Call, Outcome, Script, Sim, invariant};
 use super::{Done, Request, Server, System};
 use crate::dice::Die;
 use crate::machine::NodeNo;
-use crate::plan::{self, PlanError, Scenario};
+use crate::plan::{ClusterPlan, PlanError};
 use crate::subject::{Flags, Workload, refusal};
 
 /// The role of all servers, and their port.
@@ -65,7 +65,7 @@ impl<S: System> Adapter<S> {
 
     /// The same plan in the format of the harness.
     #[expect(clippy::result_large_err, reason = "the report is the result of the run")]
-    fn script(&self, plan: &Scenario) -> Result<Script, Report> {
+    fn script(&self, plan: &ClusterPlan) -> Result<Script, Report> {
         refusal(plan, Workload::Other).map_or(Ok(()), Err)?;
         let ask = |node: NodeNo, key: &String| Ask { node, key: key.clone() };
         let nodes = plan.nodes.iter();
@@ -99,37 +99,37 @@ impl<S: System> Adapter<S> {
 }
 
 impl<S: System> Subject for Adapter<S> {
-    type Plan = Scenario;
+    type Plan = ClusterPlan;
     type Flags = Flags;
 
     fn catalog(&self) -> Catalog {
         Catalog { faults: self.system.faults(), lists: Vec::new(), ..self.sim.catalog() }
     }
 
-    fn draw(&self, seed: u64) -> Scenario {
+    fn draw(&self, seed: u64) -> ClusterPlan {
         let system = &self.system;
-        plan::scenario_for(seed, system.servers(), &system.keys(), &system.faults())
+        ClusterPlan::draw_for(seed, system.servers(), &system.keys(), &system.faults())
     }
 
-    fn read(&self, text: &str) -> Result<Scenario, PlanError> {
-        Scenario::from_json(text)
+    fn read(&self, text: &str) -> Result<ClusterPlan, PlanError> {
+        ClusterPlan::from_json(text)
     }
 
-    fn run(&self, plan: &Scenario, keeping: Keeping) -> (Report, Vec<String>) {
+    fn run(&self, plan: &ClusterPlan, keeping: Keeping) -> (Report, Vec<String>) {
         match self.script(plan) {
             Ok(script) => self.sim.run(&script, keeping),
             Err(refusal) => (refusal, Vec::new()),
         }
     }
 
-    fn story(&self, plan: &Scenario) -> Story {
+    fn story(&self, plan: &ClusterPlan) -> Story {
         match self.script(plan) {
             Ok(script) => self.sim.story(&script),
             Err(refusal) => Story::new(plan, refusal, Vec::new()),
         }
     }
 
-    fn details(&self, plan: &Scenario) -> Vec<String> {
+    fn details(&self, plan: &ClusterPlan) -> Vec<String> {
         crate::shrink::details(plan)
     }
 }

@@ -12,8 +12,8 @@
 //! | `needs` | what a run must have for it: a variant of `draw::Needs` |
 //! | `draw` | draws its fields from a `draw::Draw` |
 //!
-//! New rows go into `Later`. Starling's enum is exhaustive and released, so it has only the rows of
-//! `Released`, and its plans keep the others beside them.
+//! New rows go into `Later`. Starling's public enum is exhaustive and released, so it has only the
+//! rows of `Released`.
 
 /// Calls the macro `$then` with `$input`, followed by the two parts of the table.
 #[doc(hidden)]

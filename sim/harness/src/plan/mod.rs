@@ -200,7 +200,7 @@ pub struct Expect {
 }
 
 /// The run's length, in simulated milliseconds from the moment when every node was ready.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Length {
     /// When the last fault ends, clients stop and healing begins.
@@ -264,7 +264,7 @@ impl Stage {
 }
 
 /// The links between machines when no fault is on them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Links {
     /// Between nodes of one zone.
@@ -279,7 +279,7 @@ pub struct Links {
 }
 
 /// One direction of a link.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Link {
     /// The shortest time a packet takes.

@@ -5,16 +5,15 @@ use starling_harness::plan::{self as common, Plan as _, draw};
 use super::FAULTS_MS;
 use crate::dice::Die;
 use crate::machine::NodeNo;
-use crate::plan::Scenario;
+use crate::plan::ClusterPlan;
 use crate::plan::extras::{Names, Neighbor};
 
-pub(super) fn names(plan: &mut Scenario, rng: &mut Die) {
-    plan.extras.names =
-        Some(Names { advertise_address: rng.chance(30), dual_stack: rng.chance(40) });
+pub(super) fn names(plan: &mut ClusterPlan, rng: &mut Die) {
+    plan.names = Some(Names { advertise_address: rng.chance(30), dual_stack: rng.chance(40) });
 }
 
 /// Nodes return at other addresses, now and then all at once.
-pub(super) fn moves(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn moves(plan: &mut ClusterPlan, rng: &mut Die) {
     let nodes = plan.node_numbers();
     for _ in 0..rng.within(1, 3) {
         let times = draw::times(rng, FAULTS_MS, nodes.len(), "new_address");
@@ -26,8 +25,8 @@ pub(super) fn moves(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// Lookups matter when connections are made again, so most of these begin with another fault.
-pub(super) fn dns(plan: &mut Scenario, rng: &mut Die) {
-    if plan.extras.names.is_none() {
+pub(super) fn dns(plan: &mut ClusterPlan, rng: &mut Die) {
+    if plan.names.is_none() {
         return;
     }
     let nodes = plan.node_numbers();
@@ -51,15 +50,15 @@ pub(super) fn dns(plan: &mut Scenario, rng: &mut Die) {
     }
 }
 
-pub(super) fn neighbor(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn neighbor(plan: &mut ClusterPlan, rng: &mut Die) {
     let movers = plan.movers();
     if !movers.is_empty() {
-        plan.extras.neighbor = Some(Neighbor { node: rng.pick(&movers), wiped: rng.chance(40) });
+        plan.neighbor = Some(Neighbor { node: rng.pick(&movers), wiped: rng.chance(40) });
     }
 }
 
 /// A storage node gets no large packets for long, and an operator looks.
-pub(super) fn black_hole(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn black_hole(plan: &mut ClusterPlan, rng: &mut Die) {
     if plan.nodes.len() < 2 {
         return;
     }
@@ -69,11 +68,17 @@ pub(super) fn black_hole(plan: &mut Scenario, rng: &mut Die) {
     inspections(plan, rng);
 }
 
-pub(super) fn inspections(plan: &mut Scenario, rng: &mut Die) {
-    plan.extras.inspect_every_ms = Some(rng.within(300, 2_000));
+pub(super) fn inspections(plan: &mut ClusterPlan, rng: &mut Die) {
+    plan.inspect_every_ms = Some(rng.within(300, 2_000));
 }
 
-fn add(plan: &mut Scenario, rng: &mut Die, kind: &str, node: NodeNo, (at_ms, for_ms): (u64, u64)) {
+fn add(
+    plan: &mut ClusterPlan,
+    rng: &mut Die,
+    kind: &str,
+    node: NodeNo,
+    (at_ms, for_ms): (u64, u64),
+) {
     let what = draw::kind(rng, &plan.node_numbers(), plan.zones(), kind, node);
-    plan.add_later(at_ms, for_ms.min(FAULTS_MS - at_ms), what);
+    plan.add_uncut(at_ms, for_ms.min(FAULTS_MS - at_ms), what);
 }

@@ -8,34 +8,27 @@ use crate::dice::{Dice, Die};
 use crate::events;
 use crate::machine::NodeNo;
 use crate::plan::{
-    Detector, EngineSettings, Founding, FoundingLoss, Length, Level, Link, Moment, NEVER_MS,
-    NodePlan, Plan, Scenario, Settings, VERSION,
+    ClusterPlan, Detector, EngineSettings, Founding, FoundingLoss, Length, Level, Link, Moment,
+    NEVER_MS, NodePlan, Settings, VERSION,
 };
 
 pub(super) const OWNER: NodePlan =
     NodePlan { zone: 1, datacenter: 1, drift_ppm: 0, proxy: false, spare: false };
 
 /// A plan without any feature.
-pub(super) fn empty(seed: u64, has_clean_links: bool) -> Scenario {
+pub(super) fn empty(seed: u64, has_clean_links: bool) -> ClusterPlan {
     let mut rng = Dice::new(seed).stream("nodes", 0, 0);
     let count = rng.weighted(&[(10, 3), (5, 4), (5, 5), (1, 6), (1, 7)]);
-    Scenario::from(Plan {
+    ClusterPlan {
         version: VERSION,
         seed,
-        about: String::new(),
-        mutant: None,
-        rare: Vec::new(),
-        expect: None,
         length: Length { faults_ms: FAULTS_MS, total_ms: FAULTS_MS },
         nodes: owners(&mut rng, &[count]),
         settings: Settings { replicas: 1, ..Settings::default() },
-        founding: None,
         links: links(Dice::new(seed), has_clean_links),
         clients: vec![requests::PLAIN_CLIENT],
-        changes: Vec::new(),
-        faults: Vec::new(),
-        operations: Vec::new(),
-    })
+        ..ClusterPlan::default()
+    }
 }
 
 /// So many storage nodes in each datacenter.
@@ -50,7 +43,7 @@ pub(super) fn owners(rng: &mut Die, counts: &[u32]) -> Vec<NodePlan> {
     nodes
 }
 
-impl Plan {
+impl ClusterPlan {
     pub(super) fn add_node(&mut self, node: NodePlan) -> NodeNo {
         self.nodes.push(node);
         NodeNo(self.nodes.len() as u32)
@@ -66,25 +59,25 @@ impl Plan {
     }
 }
 
-pub(super) fn many_nodes(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn many_nodes(plan: &mut ClusterPlan, rng: &mut Die) {
     let count = rng.within(11, 13) as u32;
     plan.nodes = owners(rng, &[count]);
 }
 
-pub(super) fn datacenters(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn datacenters(plan: &mut ClusterPlan, rng: &mut Die) {
     let counts = rng.pick(&[&[3, 3][..], &[2, 3], &[2, 2], &[2, 2], &[2; 3], &[1, 1], &[1; 3]]);
     plan.nodes = owners(rng, counts);
     wan(plan, rng);
 }
 
-pub(super) fn large_datacenters(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn large_datacenters(plan: &mut ClusterPlan, rng: &mut Die) {
     // With eight remote nodes, round trips that wait for each other take seconds.
     let remote = rng.pick(&[4, 5, 8, 8]);
     plan.nodes = owners(rng, &[4, remote]);
     wan(plan, rng);
 }
 
-pub(super) fn wan(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn wan(plan: &mut ClusterPlan, rng: &mut Die) {
     let delay_min_us = rng.magnitude(5_000, 120_000);
     plan.links.across_datacenters = Some(Link {
         delay_min_us,
@@ -97,7 +90,7 @@ pub(super) fn wan(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// A round-trip time of 250 to 340 ms.
-pub(super) fn slow_wan(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn slow_wan(plan: &mut ClusterPlan, rng: &mut Die) {
     let Some(wan) = &mut plan.links.across_datacenters else { return };
     wan.delay_min_us = rng.within(125_000, 169_000);
     wan.delay_max_us = wan.delay_min_us + 1_000;
@@ -106,13 +99,13 @@ pub(super) fn slow_wan(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// Among several datacenters, it may be in one without data.
-pub(super) fn proxy(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn proxy(plan: &mut ClusterPlan, rng: &mut Die) {
     let last = plan.datacenters() + u32::from(plan.datacenters() > 1);
     let [zone, datacenter] = [plan.zones(), last].map(|most| rng.within(1, most.into()) as u32);
     plan.add_node(NodePlan { zone, datacenter, proxy: true, ..OWNER });
 }
 
-pub(super) fn settings(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn settings(plan: &mut ClusterPlan, rng: &mut Die) {
     let owners = plan.split(&plan.owners(), 1).0.len() as u32;
     let quorums = [(8, Level::Quorum), (1, Level::One), (1, Level::All)];
     let pair = rng.pick(&[2 << 10, 10 << 10, 10 << 10]);
@@ -151,7 +144,7 @@ pub(super) fn settings(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// As many as in production.
-pub(super) fn many_partitions(plan: &mut Scenario, _: &mut Die) {
+pub(super) fn many_partitions(plan: &mut ClusterPlan, _: &mut Die) {
     // With several datacenters, one seed would cost as much as ten.
     if plan.datacenters() > 1 {
         return;
@@ -164,11 +157,11 @@ pub(super) fn many_partitions(plan: &mut Scenario, _: &mut Die) {
 }
 
 /// Then a read shows what any single replica lacks.
-pub(super) fn read_one_write_all(plan: &mut Scenario, _: &mut Die) {
+pub(super) fn read_one_write_all(plan: &mut ClusterPlan, _: &mut Die) {
     (plan.settings.read_quorum, plan.settings.write_quorum) = (Level::One, Level::All);
 }
 
-pub(super) fn tight_limits(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn tight_limits(plan: &mut ClusterPlan, rng: &mut Die) {
     plan.settings.hint_bytes_max = rng.chance(15).then(|| rng.magnitude(300, 16 << 10));
     plan.settings.peer_queue_bytes = rng.chance(6).then(|| rng.magnitude(256, 8 << 10));
     plan.settings.http_idle_ms = rng.chance(6).then(|| rng.within(500, 3_000));
@@ -176,23 +169,23 @@ pub(super) fn tight_limits(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// Only slow exchanges bring a replica what it has missed, so replicas differ for long.
-pub(super) fn no_hints(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn no_hints(plan: &mut ClusterPlan, rng: &mut Die) {
     plan.settings.hint_bytes_max = Some(1);
     plan.settings.anti_entropy_ms = rng.pick(&[Some(10_000), None]);
 }
 
-pub(super) fn rare_paths(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn rare_paths(plan: &mut ClusterPlan, rng: &mut Die) {
     plan.rare = events::RARE.iter().filter(|_| rng.chance(40)).map(|&name| name.into()).collect();
 }
 
 /// Small messages take more round trips than the documented times allow on slow or lossy links.
-pub(super) fn fit_knobs(plan: &mut Scenario, _: &mut Die) {
+pub(super) fn fit_knobs(plan: &mut ClusterPlan, _: &mut Die) {
     if plan.delays().slowest_ms() > 3 || plan.links.within_zone.loss_ppm > 0 {
         plan.rare.retain(|name| knob::OF_MESSAGES.iter().all(|knob| knob.name != name));
     }
 }
 
-pub(super) fn founding(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn founding(plan: &mut ClusterPlan, rng: &mut Die) {
     let owners = plan.owners();
     let seeds = 1 + rng.index(owners.len().min(3));
     let losers = if rng.chance(50) { 1 + rng.index(owners.len()) } else { 0 };

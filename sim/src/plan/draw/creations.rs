@@ -1,20 +1,20 @@
 //! Draws buckets that operators create while the faults go on, and writes that race them.
 
 use super::super::extras::{Conflicts, Creation};
-use super::super::{At, Scenario};
+use super::super::{At, ClusterPlan};
 use crate::dice::Die;
 
 /// No creation begins later than this before the faults end.
 const MARGIN_MS: u64 = 2_000;
 
 /// Draws the creations of `plan`, in the order of their times.
-pub(super) fn creations(plan: &mut Scenario, die: &mut Die) {
+pub(super) fn creations(plan: &mut ClusterPlan, die: &mut Die) {
     // The check of a stop knows nothing of these requests.
-    if !plan.extras.stops.is_empty() {
+    if !plan.stops.is_empty() {
         return;
     }
     let (nodes, last_ms) = (plan.node_numbers(), plan.length.faults_ms.saturating_sub(MARGIN_MS));
-    let faults = plan.faults.iter().filter_map(|fault| match fault.at {
+    let faults = plan.basic_faults().iter().filter_map(|fault| match fault.at {
         At::Ms(at_ms) => Some((at_ms, fault.what.nodes().first().copied())),
         At::On(_) => None,
     });
@@ -54,5 +54,5 @@ pub(super) fn creations(plan: &mut Scenario, die: &mut Die) {
         }
     }
     creations.sort_by_key(|creation| creation.at_ms);
-    plan.extras.creations = creations;
+    plan.creations = creations;
 }

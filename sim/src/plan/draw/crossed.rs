@@ -1,20 +1,20 @@
 //! Crosses plans: one gets the timed faults of three others.
 
-use super::super::{At, Scenario};
+use super::super::{At, ClusterPlan};
 use crate::dice::Dice;
 
 /// The number of plans that give their faults.
 const DONORS: u64 = 3;
 
-impl Scenario {
+impl ClusterPlan {
     /// Adds the timed faults of three other plans, which follow from the seed. Leaves out those
     /// with which the plan would be refused, such as one of a node that it lacks.
     pub(crate) fn cross(&mut self) {
-        self.extras.contract = Some(crate::plan::contract::Contract::Safety);
+        self.contract = Some(crate::plan::contract::Contract::Safety);
         for donor in 0..DONORS {
             let seed = Dice::new(self.seed).stream("crossed", 0, donor).within(0, u32::MAX.into());
-            let faults = Self::draw(seed).plan.faults.into_iter();
-            for fault in faults.filter(|fault| matches!(fault.at, At::Ms(_))) {
+            let faults = Self::draw(seed).basic_faults().to_vec();
+            for fault in faults.into_iter().filter(|fault| matches!(fault.at, At::Ms(_))) {
                 self.add_fault(fault.at, fault.for_ms, fault.what);
             }
         }
@@ -30,13 +30,14 @@ mod tests {
     fn a_crossed_plan_keeps_its_own_and_can_be_read_again() {
         let mut added = 0;
         for seed in 0..10 {
-            let (drawn, mut crossed) = (Scenario::draw(seed), Scenario::draw(seed));
+            let (drawn, mut crossed) = (ClusterPlan::draw(seed), ClusterPlan::draw(seed));
             crossed.cross();
-            assert_eq!(Scenario::from_json(&crossed.to_json()).unwrap(), crossed);
-            added += crossed.faults.split_off(drawn.faults.len()).len();
+            assert_eq!(ClusterPlan::from_json(&crossed.to_json()).unwrap(), crossed);
+            added += crossed.faults.len() - drawn.faults.len();
+            crossed.faults.retain(|fault| drawn.faults.contains(fault));
             // More faults change the contract, and may call for another seed node.
             assert_ne!(crossed.contract(), Some(crate::plan::contract::Contract::Availability));
-            crossed.extras.contract = drawn.extras.contract;
+            crossed.contract = drawn.contract;
             if let (Some(crossed), Some(drawn)) = (&mut crossed.founding, &drawn.founding) {
                 crossed.seeds.truncate(drawn.seeds.len());
             }

@@ -8,16 +8,16 @@ use crate::dice::Die;
 use crate::machine::NodeNo;
 use crate::plan::access::Access;
 use crate::plan::extras::{Adjustment, Bulk, ChangeOption, Crowd, Registers, Stop};
-use crate::plan::scenario::SHORT_IO;
-use crate::plan::{Fault, FaultKind, Level, NodePlan, RingChange, Scenario};
+use crate::plan::fault::SHORT_IO;
+use crate::plan::{At, ClusterPlan, Level, NodePlan, PlannedFault, RingChange, StoreFault};
 
-pub(super) fn crowd(plan: &mut Scenario, rng: &mut Die) {
-    plan.extras.crowd = Crowd::fits(plan)
+pub(super) fn crowd(plan: &mut ClusterPlan, rng: &mut Die) {
+    plan.crowd = Crowd::fits(plan)
         .then(|| Crowd { watchers: rng.within(2, 8) as u32, writers: rng.pick(&[8, 32, 128]) });
 }
 
-pub(super) fn registers(plan: &mut Scenario, rng: &mut Die) {
-    plan.extras.registers = Some(Registers {
+pub(super) fn registers(plan: &mut ClusterPlan, rng: &mut Die) {
+    plan.registers = Some(Registers {
         clients: rng.within(2, 4) as u32,
         keys: rng.pick(&[1, 2, 4, 4, 8, 12]),
         every_ms: rng.within(150, 450),
@@ -28,38 +28,37 @@ pub(super) fn registers(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// Nodes restart with smaller memtables, so that their logs fill several.
-pub(super) fn long_log(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn long_log(plan: &mut ClusterPlan, rng: &mut Die) {
     let engine = plan.settings.engine;
-    plan.extras.first_memtable_bytes =
-        engine.map(|engine| engine.memtable_bytes * rng.within(6, 24));
+    plan.first_memtable_bytes = engine.map(|engine| engine.memtable_bytes * rng.within(6, 24));
 }
 
-pub(super) fn client_options(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn client_options(plan: &mut ClusterPlan, rng: &mut Die) {
     let waiting = plan.operations.iter().find(|op| op.after_ms > Some(0)).map(|op| op.client);
-    plan.extras.creation_clients.extend(waiting.filter(|_| rng.chance(20)));
-    plan.extras.prefix_listings = rng.chance(50);
-    plan.extras.formed_batches = plan.clients.iter().any(|client| client.together_max() > 1);
+    plan.creation_clients.extend(waiting.filter(|_| rng.chance(20)));
+    plan.prefix_listings = rng.chance(50);
+    plan.formed_batches = plan.clients.iter().any(|client| client.together_max() > 1);
 }
 
 /// Short reads and writes exempt nothing, so a run with them still counts as calm.
-pub(super) fn short_io(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn short_io(plan: &mut ClusterPlan, rng: &mut Die) {
     let what = common::draw::kind(rng, &plan.node_numbers(), 1, SHORT_IO, NodeNo(1));
     let (id, for_ms) = (plan.next_fault_id(), plan.length.faults_ms);
-    plan.later.push(common::Fault { id, at: common::At::Ms(0), for_ms, what });
+    plan.insert_fault(PlannedFault { id, at: At::Ms(0), for_ms, what: what.into(), aim: None });
 }
 
-pub(super) fn linux_tcp(plan: &mut Scenario, _: &mut Die) {
-    plan.extras.linux_tcp = true;
+pub(super) fn linux_tcp(plan: &mut ClusterPlan, _: &mut Die) {
+    plan.linux_tcp = true;
 }
 
 /// The nodes of the first change join by themselves. They may leave, and then do so again.
-pub(super) fn autojoin(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn autojoin(plan: &mut ClusterPlan, rng: &mut Die) {
     let Some(first) = plan.changes.first().cloned() else { return };
     // A node that has left would join again after a restart.
     if plan.changes.iter().flat_map(RingChange::leaving).any(|node| first.join.contains(node)) {
         return;
     }
-    plan.extras.autojoin_s = Some(rng.within(2, 6));
+    plan.autojoin_s = Some(rng.within(2, 6));
     if plan.changes.len() == 1 && plan.datacenters() == 1 && rng.chance(60) {
         let (at_ms, leave) = (first.at_ms + rng.within(1, 4_000), first.join.clone());
         plan.changes.push(RingChange { at_ms, join: Vec::new(), leave, ..first.clone() });
@@ -67,7 +66,7 @@ pub(super) fn autojoin(plan: &mut Scenario, rng: &mut Die) {
     }
 }
 
-pub(super) fn global_level(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn global_level(plan: &mut ClusterPlan, rng: &mut Die) {
     if plan.datacenters() > 1 {
         let mut clients = plan.client_numbers();
         clients.retain(|client| client.0 == 1 || rng.chance(60));
@@ -76,18 +75,18 @@ pub(super) fn global_level(plan: &mut Scenario, rng: &mut Die) {
                 op.level = Some(Level::Each);
             }
         }
-        plan.extras.global_clients = clients;
+        plan.global_clients = clients;
     }
 }
 
 /// Asks for some changes in which one node goes and another joins with `--replace`.
-pub(super) fn replacements(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn replacements(plan: &mut ClusterPlan, rng: &mut Die) {
     let replacement = |change: &RingChange| {
         // `--replace` removes a node that is down, and with it the writes that it alone has.
         let stays_up = |node: &&NodeNo| {
             plan.core().contains(node)
-                && plan.extras.stops.iter().all(|stop| stop.node != **node)
-                && !plan.faults.iter().any(|fault| may_hide(fault, **node))
+                && plan.stops.iter().all(|stop| stop.node != **node)
+                && !plan.basic_faults().iter().any(|fault| may_hide(fault, **node))
         };
         let node = *change.remove.first().or_else(|| change.leave.iter().find(stays_up))?;
         let new = *plan.split(&change.join, plan.nodes[node.index()].datacenter).0.first()?;
@@ -95,25 +94,25 @@ pub(super) fn replacements(plan: &mut Scenario, rng: &mut Die) {
         (change.remove.is_empty() || rng.chance(40)).then_some(option)
     };
     let options: Vec<_> = plan.changes.iter().filter_map(replacement).collect();
-    plan.extras.change_options.extend(options);
+    plan.change_options.extend(options);
 }
 
 /// True if `fault` may make others take `node` for down.
-fn may_hide(fault: &Fault, node: NodeNo) -> bool {
+fn may_hide(fault: &PlannedFault, node: NodeNo) -> bool {
     let named = fault.what.nodes();
-    named.is_empty() || named.contains(&node) || matches!(fault.what, FaultKind::Partition { .. })
+    named.is_empty() || named.contains(&node) || matches!(fault.what, StoreFault::Partition { .. })
 }
 
-pub(super) fn access(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn access(plan: &mut ClusterPlan, rng: &mut Die) {
     // Probes would take the few places for requests from the clients.
     if plan.settings.requests_in_flight_max.is_some() {
         return;
     }
     let access = Access { expire_s: rng.within(5, 35) as u32, revoke_ms: None, rotate_ms: None };
-    (plan.settings.tls, plan.extras.access) = (true, Some(access));
+    (plan.settings.tls, plan.access) = (true, Some(access));
     let revoke_ms = rng.chance(70).then(|| rng.within(1_000, 28_000) as u32);
     let rotate_ms = rng.chance(70).then(|| rng.within(500, 5_000) as u32);
-    plan.attempt(|plan| plan.extras.access = Some(Access { revoke_ms, rotate_ms, ..access }));
+    plan.attempt(|plan| plan.access = Some(Access { revoke_ms, rotate_ms, ..access }));
     if rotate_ms.is_some() {
         // The last request of a pipeline may wait until its token's secret is removed.
         plan.clients.iter_mut().for_each(|client| client.pipeline_max = None);
@@ -121,11 +120,11 @@ pub(super) fn access(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// Draws a series of stops, in a plan without other incidents.
-pub(super) fn stops(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn stops(plan: &mut ClusterPlan, rng: &mut Die) {
     let is_replacing = |one: &ChangeOption| matches!(one.what, Adjustment::Replace(_));
-    if !plan.faults.is_empty()
-        || !plan.extras.stops.is_empty()
-        || plan.extras.change_options.iter().any(is_replacing)
+    if !plan.basic_faults().is_empty()
+        || !plan.stops.is_empty()
+        || plan.change_options.iter().any(is_replacing)
     {
         return;
     }
@@ -137,7 +136,7 @@ pub(super) fn stops(plan: &mut Scenario, rng: &mut Die) {
         let among = if rng.chance(80) { &owners } else { &nodes };
         let (node, for_ms) = (rng.pick(among), rng.magnitude(500, 8_000));
         let asked = proxy.take().unwrap_or_else(|| rng.pick(&nodes));
-        plan.extras.stops.push(Stop { at_ms, node, asked, for_ms });
+        plan.stops.push(Stop { at_ms, node, asked, for_ms });
         // The next request comes while this node is down, or soon after it is back.
         at_ms += rng.pick(&[for_ms / 2, for_ms]) + rng.magnitude(200, 6_000);
     }

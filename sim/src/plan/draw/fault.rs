@@ -7,8 +7,8 @@ use crate::dice::Die;
 use crate::machine::NodeNo;
 use crate::plan::access::Edit;
 use crate::plan::contract::REPLACING;
-use crate::plan::scenario::MIDDLEBOXES;
-use crate::plan::{Action, At, Damage, FaultKind, Kept, Moment, Plan, Scenario};
+use crate::plan::fault::MIDDLEBOXES;
+use crate::plan::{Action, At, ClusterPlan, Damage, FaultKind, Kept, Moment, StoreFault};
 
 /// The faults of a burst begin within this time.
 const BURST_MS: u64 = 1_000;
@@ -17,14 +17,14 @@ const BURST_MS: u64 = 1_000;
 const LONG: [&str; 5] =
     ["away", "crash_minority", "long_pause", "rolling_restart", "copied_folder"];
 
-fn possible_kinds(plan: &Plan) -> Vec<&'static str> {
+fn possible_kinds(plan: &ClusterPlan) -> Vec<&'static str> {
     let mut kinds = FaultKind::NAMES.to_vec();
     kinds.retain(|kind| *kind != "cluster_restore" && (plan.zones() > 1 || *kind != "zone_split"));
     kinds
 }
 
 /// Faults of some kinds, at any times.
-pub(super) fn mix(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn mix(plan: &mut ClusterPlan, rng: &mut Die) {
     let mut kinds = possible_kinds(plan);
     kinds.retain(|kind| !REPLACING.contains(kind));
     kinds = rng.subset(&kinds);
@@ -33,7 +33,7 @@ pub(super) fn mix(plan: &mut Scenario, rng: &mut Die) {
     scatter(plan, rng, &kinds, count);
 }
 
-fn scatter(plan: &mut Scenario, rng: &mut Die, kinds: &[&str], count: u64) {
+fn scatter(plan: &mut ClusterPlan, rng: &mut Die, kinds: &[&str], count: u64) {
     let (nodes, tied_percent) = (plan.node_numbers(), rng.pick(&[0, 50, 90]));
     // Two faults on one node, such as a slow disk and a crash, lose data that one does not.
     let (victim, victim_percent) = (rng.pick(&nodes), rng.pick(&[0, 75]));
@@ -48,7 +48,7 @@ fn scatter(plan: &mut Scenario, rng: &mut Die, kinds: &[&str], count: u64) {
     }
 }
 
-pub(super) fn damaged_tables(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn damaged_tables(plan: &mut ClusterPlan, rng: &mut Die) {
     // Large tables hold older versions, so half of the seeds keep their sizes.
     if rng.chance(50) {
         plan.settings.engine = Some(SMALLEST);
@@ -63,12 +63,12 @@ pub(super) fn damaged_tables(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// Where timestamps decide.
-pub(super) fn wrong_clocks(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn wrong_clocks(plan: &mut ClusterPlan, rng: &mut Die) {
     let count = if plan.settings.last_write.is_empty() { 0 } else { rng.within(2, 8) };
     scatter(plan, rng, &["clock_step"], count);
 }
 
-pub(super) fn suspends(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn suspends(plan: &mut ClusterPlan, rng: &mut Die) {
     for _ in 0..rng.within(1, 4) {
         let (at_ms, for_ms) = times(rng, plan, "suspend");
         plan.add_suspend(at_ms, for_ms, rng.pick(&plan.node_numbers()));
@@ -76,51 +76,51 @@ pub(super) fn suspends(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// Connections between nodes and with clients are reset, closed, dropped or stalled.
-pub(super) fn middleboxes(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn middleboxes(plan: &mut ClusterPlan, rng: &mut Die) {
     let nodes = plan.node_numbers();
     for _ in 0..rng.within(1, 6) {
         let (kind, node) = (rng.pick(&MIDDLEBOXES).name(), rng.pick(&nodes));
         let (at_ms, for_ms) = times(rng, plan, kind);
         let what = draw::kind(rng, &nodes, plan.zones(), kind, node);
-        plan.add_later(at_ms, for_ms, what);
+        plan.add_uncut(at_ms, for_ms, what);
     }
 }
 
 /// Socket calls of some nodes fail.
-pub(super) fn socket_errors(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn socket_errors(plan: &mut ClusterPlan, rng: &mut Die) {
     let (nodes, kind) = (plan.node_numbers(), starling_harness::Fault::SocketErrors.name());
     for _ in 0..rng.within(1, 3) {
         let ((at_ms, for_ms), node) = (times(rng, plan, kind), rng.pick(&nodes));
         let what = draw::kind(rng, &nodes, plan.zones(), kind, node);
-        plan.add_later(at_ms, for_ms, what);
+        plan.add_uncut(at_ms, for_ms, what);
     }
 }
 
 /// An owner is down for long. All nodes may lose their power as it gets its hints.
-pub(super) fn owner_away(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn owner_away(plan: &mut ClusterPlan, rng: &mut Die) {
     let owners = shuffled(rng, &plan.owners());
     let (at_ms, for_ms) = (rng.within(1_000, 10_000), rng.within(10_000, 27_000));
-    plan.add_fault(At::Ms(at_ms), for_ms, FaultKind::Away { node: owners[0] });
+    plan.add_fault(At::Ms(at_ms), for_ms, StoreFault::Away { node: owners[0] });
     // Acks before the sync have the most to lose.
     if owners.len() > 1 && rng.chance(if plan.settings.sync_always { 20 } else { 80 }) {
         let (at, nodes) =
             (triggers::after(rng, Moment::HINT_DELIVERED, owners[1]), plan.node_numbers());
-        plan.add_fault(at, rng.magnitude(100, 5_000), FaultKind::PowerLoss { nodes });
+        plan.add_fault(at, rng.magnitude(100, 5_000), StoreFault::PowerLoss { nodes });
     }
 }
 
 /// All home replicas of some keys are down at once, and the clocks of two other nodes jump.
-pub(super) fn homes_away(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn homes_away(plan: &mut ClusterPlan, rng: &mut Die) {
     // Either hints grow old within the run, or only by a clock that jumps.
     plan.settings.hint_age_s = rng.pick(&[Some(2), Some(4), None]);
     let (owners, from_ms) = (shuffled(rng, &plan.owners()), rng.within(1_000, 10_000));
     let (homes, others) = owners.split_at((owners.len() - 1).min(plan.settings.replicas as usize));
     for &node in homes {
         let at = At::Ms(from_ms + rng.within(0, 1_000));
-        plan.add_fault(at, rng.within(13_000, 25_000), FaultKind::Away { node });
+        plan.add_fault(at, rng.within(13_000, 25_000), StoreFault::Away { node });
     }
     for &node in others.iter().take(2) {
-        let step = FaultKind::ClockStep { node, ms: signed(rng, 10_000, 100_000_000) };
+        let step = StoreFault::ClockStep { node, ms: signed(rng, 10_000, 100_000_000) };
         plan.add_fault(
             At::Ms(from_ms + rng.within(2_000, 10_000)),
             rng.within(1_000, 10_000),
@@ -129,7 +129,7 @@ pub(super) fn homes_away(plan: &mut Scenario, rng: &mut Die) {
     }
 }
 
-pub(super) fn replaced_directory(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn replaced_directory(plan: &mut ClusterPlan, rng: &mut Die) {
     let (kind, node) = (rng.pick(&REPLACING), rng.pick(&plan.owners()));
     let (at_ms, for_ms) = match kind {
         "wiped_disk" => (rng.within(1_000, 26_000), rng.magnitude(100, 13_000)),
@@ -142,33 +142,33 @@ pub(super) fn replaced_directory(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// The nodes of one datacenter, and all others; `None`: there are no others.
-fn pick_datacenter(plan: &Plan, rng: &mut Die) -> Option<(Vec<NodeNo>, Vec<NodeNo>)> {
+fn pick_datacenter(plan: &ClusterPlan, rng: &mut Die) -> Option<(Vec<NodeNo>, Vec<NodeNo>)> {
     let sides = plan.split(&plan.node_numbers(), rng.pick(&plan.nodes).datacenter);
     (!sides.1.is_empty()).then_some(sides)
 }
 
 /// Datacenters are cut off, in one direction or both, or have no power.
-pub(super) fn lost_datacenters(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn lost_datacenters(plan: &mut ClusterPlan, rng: &mut Die) {
     for _ in 0..rng.within(1, 3) {
         let Some((inside, outside)) = pick_datacenter(plan, rng) else { return };
         let what = rng.weighted(&[
-            (4, FaultKind::Partition { side: inside.clone() }),
-            (1, FaultKind::OneWay { from: inside.clone(), to: outside.clone() }),
-            (1, FaultKind::OneWay { from: outside, to: inside.clone() }),
-            (3, FaultKind::PowerLoss { nodes: inside }),
+            (4, StoreFault::Partition { side: inside.clone() }),
+            (1, StoreFault::OneWay { from: inside.clone(), to: outside.clone() }),
+            (1, StoreFault::OneWay { from: outside, to: inside.clone() }),
+            (3, StoreFault::PowerLoss { nodes: inside }),
         ]);
         plan.add_fault(At::Ms(rng.within(1_000, 30_000)), rng.magnitude(500, 20_000), what);
     }
 }
 
 /// A datacenter loses all disks. It may be cut off too, and must then refuse reads of old keys.
-pub(super) fn burnt_datacenter(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn burnt_datacenter(plan: &mut ClusterPlan, rng: &mut Die) {
     let Some((side, _)) = pick_datacenter(plan, rng).filter(|_| plan.datacenters() > 1) else {
         return;
     };
     let (at_ms, for_ms) = (rng.within(3_000, FAULTS_MS / 2), rng.within(1_000, 10_000));
     for node in plan.owners().into_iter().filter(|node| side.contains(node)) {
-        plan.add_fault(At::Ms(at_ms), for_ms, FaultKind::WipedDisk { node });
+        plan.add_fault(At::Ms(at_ms), for_ms, StoreFault::WipedDisk { node });
     }
     if rng.chance(50) {
         let (cut_ms, keys) = (for_ms + rng.within(5_000, 15_000), plan.keys());
@@ -178,16 +178,16 @@ pub(super) fn burnt_datacenter(plan: &mut Scenario, rng: &mut Die) {
                 (op.action, op.sloppy) = (Action::Get, Some(false));
             }
         }
-        plan.add_fault(At::Ms(at_ms - 500), cut_ms, FaultKind::Partition { side });
+        plan.add_fault(At::Ms(at_ms - 500), cut_ms, StoreFault::Partition { side });
     }
 }
 
 /// Draws faults of different kinds around a fault, a ring change or a step of a rotation.
 /// They are short, so most requests of the run are still checked.
-pub(super) fn burst(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn burst(plan: &mut ClusterPlan, rng: &mut Die) {
     let end_ms = plan.length.faults_ms;
     let mut moments = vec![rng.within(0, end_ms)];
-    for fault in &plan.faults {
+    for fault in plan.basic_faults() {
         if let At::Ms(at_ms) = fault.at {
             // Recovery begins when a fault ends.
             moments.extend([rng.within(at_ms, at_ms + fault.for_ms), at_ms + fault.for_ms]);
@@ -195,7 +195,7 @@ pub(super) fn burst(plan: &mut Scenario, rng: &mut Die) {
     }
     moments.extend(plan.changes.iter().map(|change| change.at_ms));
     let steps = [Edit::AddSecret, Edit::SwapSecrets, Edit::RemoveSecret];
-    let edits = steps.map(|edit| plan.extras.access?.edited_ns(NodeNo(1), edit));
+    let edits = steps.map(|edit| plan.access?.edited_ns(NodeNo(1), edit));
     moments.extend(edits.into_iter().flatten().map(|at_ns| at_ns / 1_000_000));
     let from_ms = rng.pick(&moments).min(end_ms - 4 * BURST_MS).saturating_sub(BURST_MS / 2);
 
@@ -214,7 +214,7 @@ pub(super) fn burst(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// Draws when a fault of this kind begins, and how long it lasts.
-fn times(rng: &mut Die, plan: &Plan, kind: &str) -> (u64, u64) {
+fn times(rng: &mut Die, plan: &ClusterPlan, kind: &str) -> (u64, u64) {
     let end = plan.length.faults_ms;
     match kind {
         // By then there are tables.
@@ -223,7 +223,7 @@ fn times(rng: &mut Die, plan: &Plan, kind: &str) -> (u64, u64) {
     }
 }
 
-pub(super) fn of_kind(rng: &mut Die, plan: &Plan, kind: &str, node: NodeNo) -> FaultKind {
+pub(super) fn of_kind(rng: &mut Die, plan: &ClusterPlan, kind: &str, node: NodeNo) -> StoreFault {
     match kind {
         "damaged_table" => {
             let how = rng.weighted(&[
@@ -232,15 +232,15 @@ pub(super) fn of_kind(rng: &mut Die, plan: &Plan, kind: &str, node: NodeNo) -> F
                 (1, Damage::Cut),
                 (1, Damage::Gone),
             ]);
-            FaultKind::DamagedTable { node, how }
+            StoreFault::DamagedTable { node, how }
         }
         "snapshot" => {
             let power_after_us = rng.chance(60).then(|| rng.magnitude(10, 60_000));
-            FaultKind::Snapshot { node, power_after_us }
+            StoreFault::Snapshot { node, power_after_us }
         }
-        "restored_snapshot" => FaultKind::RestoredSnapshot { node },
-        "copied_folder" => FaultKind::CopiedFolder { node, apart: rng.chance(60) },
-        "damaged_file" => FaultKind::DamagedFile {
+        "restored_snapshot" => StoreFault::RestoredSnapshot { node },
+        "copied_folder" => StoreFault::CopiedFolder { node, apart: rng.chance(60) },
+        "damaged_file" => StoreFault::DamagedFile {
             node,
             file: rng.pick(&[Kept::Log, Kept::Log, Kept::Manifest, Kept::Identity]),
             how: rng.pick(&[Damage::Rot, Damage::Rot, Damage::Worn, Damage::Cut, Damage::Gone]),

@@ -8,20 +8,22 @@ use crate::dice::Die;
 use crate::events::node::RareRivalProposer;
 use crate::plan::extras::Stop;
 use crate::plan::incidents::CUTS_MAX;
-use crate::plan::{Action, At, Context, FaultKind, Level, NodeNo, Operation, RingChange, Scenario};
+use crate::plan::{
+    Action, At, ClusterPlan, Context, Level, NodeNo, Operation, RingChange, StoreFault,
+};
 
 /// Draws an incident of a node, which begins at one time and lasts for another.
-type Draw = fn(&mut Scenario, &mut Die, NodeNo, [u64; 2]);
+type Draw = fn(&mut ClusterPlan, &mut Die, NodeNo, [u64; 2]);
 
 /// A change of N has the most ways to fail a request, so these seeds have more of them.
-pub(super) fn more_resizes(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn more_resizes(plan: &mut ClusterPlan, rng: &mut Die) {
     if plan.changes.is_empty() {
         super::ring::resize(plan, rng);
     }
 }
 
 /// Takes out what may fail a request at any time.
-pub(super) fn clean_setup(plan: &mut Scenario, _: &mut Die) {
+pub(super) fn clean_setup(plan: &mut ClusterPlan, _: &mut Die) {
     plan.links.across_datacenters.iter_mut().for_each(|wan| wan.loss_ppm = 0);
     plan.settings.requests_in_flight_max = None;
     let is_slow = plan.delays().slowest_ms() > 40 || !plan.changes.is_empty();
@@ -31,7 +33,7 @@ pub(super) fn clean_setup(plan: &mut Scenario, _: &mut Die) {
 
 /// The first incident outlasts the detection bound. Later ones often hit the same node, and so meet
 /// whatever the first has left in detectors and backoffs.
-pub(super) fn incidents(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn incidents(plan: &mut ClusterPlan, rng: &mut Die) {
     let (interval_ms, mut node) = (plan.interval_ms(), rng.pick(&plan.owners()));
     // A new cluster needs all its replicas once.
     let mut at_ms =
@@ -80,7 +82,7 @@ pub(super) fn incidents(plan: &mut Scenario, rng: &mut Die) {
 
 /// Sends requests while the first change of the ring takes its steps. Datacenters hear of each step
 /// of a new N at different times, so there they go on.
-pub(super) fn busy_change(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn busy_change(plan: &mut ClusterPlan, rng: &mut Die) {
     let Some(from_ms) = plan.changes.first().map(RingChange::earliest_ms) else { return };
     let goes_on = plan.changes_copies() && plan.datacenters() > 1;
     let (clients, until_ms) = if goes_on { (4, u64::MAX) } else { (1, from_ms + 4_000) };
@@ -91,7 +93,7 @@ pub(super) fn busy_change(plan: &mut Scenario, rng: &mut Die) {
 
 /// Repeats some of the plan's requests at `nodes`, ten a second. Half become
 /// writes that wait for many replicas.
-fn add_requests(plan: &mut Scenario, rng: &mut Die, span: Range<u64>, nodes: &[NodeNo]) {
+fn add_requests(plan: &mut ClusterPlan, rng: &mut Die, span: Range<u64>, nodes: &[NodeNo]) {
     if span.start >= plan.length.faults_ms {
         return;
     }
@@ -112,28 +114,28 @@ fn add_requests(plan: &mut Scenario, rng: &mut Die, span: Range<u64>, nodes: &[N
     }
 }
 
-fn others(plan: &Scenario, node: NodeNo) -> Vec<NodeNo> {
+fn others(plan: &ClusterPlan, node: NodeNo) -> Vec<NodeNo> {
     plan.node_numbers().into_iter().filter(|other| *other != node).collect()
 }
 
-fn silence(plan: &mut Scenario, rng: &mut Die, node: NodeNo, [at_ms, for_ms]: [u64; 2]) {
+fn silence(plan: &mut ClusterPlan, rng: &mut Die, node: NodeNo, [at_ms, for_ms]: [u64; 2]) {
     if rng.chance(8) {
         return plan.add_suspend(at_ms, for_ms, node);
     }
-    let isolate = FaultKind::Isolate { node, clients: rng.chance(50) };
+    let isolate = StoreFault::Isolate { node, clients: rng.chance(50) };
     let what = rng.weighted(&[
-        (2, FaultKind::Crash { node }),
-        (2, FaultKind::PowerLoss { nodes: vec![node] }),
-        (3, FaultKind::Pause { node }),
+        (2, StoreFault::Crash { node }),
+        (2, StoreFault::PowerLoss { nodes: vec![node] }),
+        (3, StoreFault::Pause { node }),
         (3, isolate),
-        (1, FaultKind::OneWay { from: vec![node], to: others(plan, node) }),
-        (1, FaultKind::WipedDisk { node }),
+        (1, StoreFault::OneWay { from: vec![node], to: others(plan, node) }),
+        (1, StoreFault::WipedDisk { node }),
     ]);
     plan.add_fault(At::Ms(at_ms), for_ms, what);
 }
 
 /// The node runs, and does not do all its work.
-fn trouble(plan: &mut Scenario, rng: &mut Die, node: NodeNo, [at_ms, for_ms]: [u64; 2]) {
+fn trouble(plan: &mut ClusterPlan, rng: &mut Die, node: NodeNo, [at_ms, for_ms]: [u64; 2]) {
     let kind = rng.pick(&[
         "slow_disk",
         "slow_link",
@@ -144,13 +146,13 @@ fn trouble(plan: &mut Scenario, rng: &mut Die, node: NodeNo, [at_ms, for_ms]: [u
         "damaged_table",
         "clock_step",
     ]);
-    let stop = FaultKind::RollingRestart { nodes: vec![node], pause_ms: for_ms / 2 };
+    let stop = StoreFault::RollingRestart { nodes: vec![node], pause_ms: for_ms / 2 };
     let what = if rng.chance(15) { stop } else { of_kind(rng, plan, kind, node) };
     plan.add_fault(At::Ms(at_ms), for_ms, what);
 }
 
 /// Some nodes reach it only through others, and often that stays so. It may restart meanwhile.
-fn cut_links(plan: &mut Scenario, rng: &mut Die, node: NodeNo, [at_ms, for_ms]: [u64; 2]) {
+fn cut_links(plan: &mut ClusterPlan, rng: &mut Die, node: NodeNo, [at_ms, for_ms]: [u64; 2]) {
     let others = others(plan, node);
     let most = (others.len() - 1).clamp(1, CUTS_MAX);
     let count = if rng.chance(70) { most } else { 1 + rng.index(most) };
@@ -161,22 +163,22 @@ fn cut_links(plan: &mut Scenario, rng: &mut Die, node: NodeNo, [at_ms, for_ms]: 
     let for_ms = if rng.chance(40) { plan.length.faults_ms } else { for_ms };
     let ways = [(one.clone(), cut.clone()), (cut, one.clone())];
     for (from, to) in ways[rng.pick(&[0..2, 0..2, 0..2, 0..1, 1..2])].iter().cloned() {
-        plan.add_fault(At::Ms(at_ms), for_ms, FaultKind::OneWay { from, to });
+        plan.add_fault(At::Ms(at_ms), for_ms, StoreFault::OneWay { from, to });
     }
     if rng.chance(35) {
         plan.add_fault(
             At::Ms(at_ms + 50),
             rng.magnitude(100, 4_000),
-            FaultKind::Crash { node: one[0] },
+            StoreFault::Crash { node: one[0] },
         );
     }
 }
 
 /// An operator wants to stop a storage node, while this one may be down or have a full disk.
-fn maintenance(plan: &mut Scenario, rng: &mut Die, node: NodeNo, [at_ms, for_ms]: [u64; 2]) {
-    let full = FaultKind::DiskFull { node, room_bytes: 0 };
+fn maintenance(plan: &mut ClusterPlan, rng: &mut Die, node: NodeNo, [at_ms, for_ms]: [u64; 2]) {
+    let full = StoreFault::DiskFull { node, room_bytes: 0 };
     if let Some(what) =
-        rng.weighted(&[(2, None), (3, Some(full)), (1, Some(FaultKind::Crash { node }))])
+        rng.weighted(&[(2, None), (3, Some(full)), (1, Some(StoreFault::Crash { node }))])
     {
         // The log notices a full disk when it needs another segment.
         plan.settings.segment_bytes = 4 << 10;
@@ -185,36 +187,36 @@ fn maintenance(plan: &mut Scenario, rng: &mut Die, node: NodeNo, [at_ms, for_ms]
     let [node, asked] = [(); 2].map(|()| rng.pick(&others(plan, node)));
     let stop =
         Stop { at_ms: at_ms + for_ms * 3 / 4, node, asked, for_ms: rng.magnitude(500, 4_000) };
-    plan.attempt(|plan| plan.extras.stops.push(stop));
+    plan.attempt(|plan| plan.stops.push(stop));
 }
 
-fn deafness(plan: &mut Scenario, _: &mut Die, node: NodeNo, [at_ms, for_ms]: [u64; 2]) {
+fn deafness(plan: &mut ClusterPlan, _: &mut Die, node: NodeNo, [at_ms, for_ms]: [u64; 2]) {
     plan.add_fault(
         At::Ms(at_ms),
         for_ms,
-        FaultKind::OneWay { from: others(plan, node), to: vec![node] },
+        StoreFault::OneWay { from: others(plan, node), to: vec![node] },
     );
 }
 
 /// Its datacenter fails, or as many nodes as may be all home replicas of a key.
-fn several(plan: &mut Scenario, rng: &mut Die, node: NodeNo, [at_ms, for_ms]: [u64; 2]) {
+fn several(plan: &mut ClusterPlan, rng: &mut Die, node: NodeNo, [at_ms, for_ms]: [u64; 2]) {
     let (mut nodes, rest) = plan.split(&plan.node_numbers(), plan.nodes[node.index()].datacenter);
     if rest.is_empty() {
         let count = rng.index((plan.settings.replicas as usize).min(nodes.len() - 2)) + 1;
         nodes = [vec![node], rng.sample(&others(plan, node), count)].concat();
     }
     let what =
-        rng.pick(&[FaultKind::Partition { side: nodes.clone() }, FaultKind::PowerLoss { nodes }]);
+        rng.pick(&[StoreFault::Partition { side: nodes.clone() }, StoreFault::PowerLoss { nodes }]);
     plan.add_fault(At::Ms(at_ms), for_ms, what);
 }
 
 /// It is paused again and again, each time for long enough to notice.
-fn stutter(plan: &mut Scenario, rng: &mut Die, node: NodeNo, [at_ms, _]: [u64; 2]) {
+fn stutter(plan: &mut ClusterPlan, rng: &mut Die, node: NodeNo, [at_ms, _]: [u64; 2]) {
     let interval_ms = plan.interval_ms();
     for turn in 0..rng.within(3, 5) {
         let at_ms = at_ms + 3 * turn * interval_ms;
         if at_ms < plan.length.faults_ms {
-            plan.add_fault(At::Ms(at_ms), interval_ms * 5 / 2, FaultKind::Pause { node });
+            plan.add_fault(At::Ms(at_ms), interval_ms * 5 / 2, StoreFault::Pause { node });
         }
     }
 }

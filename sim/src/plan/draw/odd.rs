@@ -3,7 +3,7 @@
 
 use crate::dice::Die;
 
-use super::super::{Action, Context, Operation, Scenario, Settings};
+use super::super::{Action, ClusterPlan, Context, Operation, Settings};
 
 /// The fewest and the most writes of a pile.
 const PILE: (u64, u64) = (10, 70);
@@ -11,8 +11,8 @@ const PILE: (u64, u64) = (10, 70);
 const PILE_BYTES_MAX: u64 = 64;
 
 /// Changes some operations on single keys.
-pub(super) fn odd_writes(plan: &mut Scenario, die: &mut Die) {
-    let (percent, plan) = (die.pick(&[2, 2, 2, 15]), &mut plan.plan);
+pub(super) fn odd_writes(plan: &mut ClusterPlan, die: &mut Die) {
+    let percent = die.pick(&[2, 2, 2, 15]);
     for operation in &mut plan.operations {
         let is_single = !operation.action.is_listing();
         if is_single && die.chance(percent) {
@@ -34,7 +34,7 @@ fn odd_action(die: &mut Die, settings: &Settings) -> Action {
 }
 
 /// Adds writes to one key without a context.
-pub(super) fn piles(plan: &mut Scenario, die: &mut Die) {
+pub(super) fn piles(plan: &mut ClusterPlan, die: &mut Die) {
     let (nodes, operations) = (plan.node_numbers(), &mut plan.operations);
     for _ in 0..die.within(1, 3) {
         let (first, node) = (die.pick(operations), die.pick(&nodes));

@@ -3,20 +3,20 @@
 use starling_harness::plan::draw::shuffled;
 
 use super::super::outage::{How, Outage};
-use super::super::{At, Fault, FaultKind, Founding, Plan, Scenario};
+use super::super::{At, ClusterPlan, Founding, PlannedFault, StoreFault};
 use crate::dice::Die;
 use crate::machine::NodeNo;
 
 /// Draws the outages of `plan`. The first is of a storage node, which then misses writes. Faults
 /// that last until the end come first too, and often the last one comes again.
-pub(super) fn outages(plan: &mut Scenario, die: &mut Die) {
+pub(super) fn outages(plan: &mut ClusterPlan, die: &mut Die) {
     let nodes = plan.node_numbers();
     let most = if die.chance(80) { (nodes.len() - 1) / 2 } else { nodes.len() - 2 }.max(1);
     let count = die.within(1, most as u64) as usize;
     let kinds = [How::Crash, How::PowerLoss, How::Pause, How::Partition, How::OneWay];
     let kinds = if die.chance(20) { &[How::Partition][..] } else { &kinds };
-    let staying = plan.faults.iter().flat_map(|fault| staying(plan, fault));
-    let last = plan.faults.last().filter(|_| die.chance(50));
+    let staying = plan.basic_faults().iter().flat_map(|fault| staying(plan, fault));
+    let last = plan.basic_faults().last().filter(|_| die.chance(50));
     let others = last.into_iter().flat_map(|fault| fault.what.nodes()).chain(shuffled(die, &nodes));
     let others = others.map(|node| Outage { node, how: die.pick(kinds) });
     let (mut outages, mut owners) = (Vec::<Outage>::new(), plan.owners_after(plan.changes.len()));
@@ -34,12 +34,12 @@ pub(super) fn outages(plan: &mut Scenario, die: &mut Die) {
             outages.push(outage);
         }
     }
-    plan.extras.outages = outages;
+    plan.outages = outages;
 }
 
 /// Two sides mark each other down. When their links are back, the only seed node is out.
-pub(super) fn split_without_seeds(plan: &mut Scenario, die: &mut Die) {
-    let seed = plan.extras.outages.first().map(|outage| outage.node);
+pub(super) fn split_without_seeds(plan: &mut ClusterPlan, die: &mut Die) {
+    let seed = plan.outages.first().map(|outage| outage.node);
     let (Some(seed), core) = (seed, plan.core()) else { return };
     // A spare has all storage nodes as its seeds, and it takes two nodes to mark one down.
     if plan.nodes.iter().any(|node| node.spare) || core.len() < 3 {
@@ -48,13 +48,13 @@ pub(super) fn split_without_seeds(plan: &mut Scenario, die: &mut Die) {
     let count = 1 + die.index(core.len() - 2);
     let side = [vec![seed], die.sample(&core, count)].concat();
     let for_ms = die.within(8, 16) * plan.interval_ms();
-    plan.add_fault(At::Ms(plan.length.faults_ms - for_ms), for_ms, FaultKind::Partition { side });
+    plan.add_fault(At::Ms(plan.length.faults_ms - for_ms), for_ms, StoreFault::Partition { side });
     let power_losses = plan.founding.take().map(|old| old.power_losses).unwrap_or_default();
     plan.founding = Some(Founding { seeds: vec![seed], power_losses });
 }
 
 /// The outages as which `fault` can go on.
-fn staying(plan: &Plan, fault: &Fault) -> Vec<Outage> {
+fn staying(plan: &ClusterPlan, fault: &PlannedFault) -> Vec<Outage> {
     let lasts = matches!(fault.at, At::Ms(at_ms) if at_ms + fault.for_ms >= plan.length.faults_ms);
     let how = match fault.what.name() {
         "crash" | "away" | "crash_minority" if lasts => How::Crash,

@@ -6,7 +6,7 @@
 use starling_harness::plan::draw::signed;
 
 use super::super::{
-    Action, At, ClientPlan, Context, FaultKind, Level, Moment, Operation, Plan, Scenario, Trigger,
+    Action, At, ClientPlan, ClusterPlan, Context, Level, Moment, Operation, StoreFault, Trigger,
 };
 use super::requests::PLAIN_CLIENT;
 use crate::dice::Die;
@@ -21,7 +21,7 @@ const REVIVED_KEYS: u64 = 24;
 
 /// Deletes keys, and writes them again around their collection: first with a context from before
 /// the delete, then through the node that minted that context.
-pub(super) fn race_collection(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn race_collection(plan: &mut ClusterPlan, rng: &mut Die) {
     let Some((slow, others)) = pick_owner(rng, plan) else { return };
     let client = add_client(plan);
     let timeouts = plan.clients.iter().map(|client| client.patience_ms);
@@ -47,27 +47,27 @@ pub(super) fn race_collection(plan: &mut Scenario, rng: &mut Die) {
         plan.add_fault(
             At::Ms(from_ms),
             WINDOW_MS,
-            FaultKind::SlowLink { from: slow, to, extra_ms },
+            StoreFault::SlowLink { from: slow, to, extra_ms },
         );
     }
     if is_missed {
         // One replica misses the deletes, and nothing tells it of them soon.
         (plan.settings.hint_bytes_max, plan.settings.anti_entropy_ms) = (Some(1), None);
-        plan.add_fault(At::Ms(0), 4_000, FaultKind::Crash { node: slow });
+        plan.add_fault(At::Ms(0), 4_000, StoreFault::Crash { node: slow });
     } else if plan.owners().len() > plan.copies_max() as usize {
         // It gets the deletes by anti-entropy, while a fallback cannot deliver its hints of them.
         let from = rng.sample(&others, 1);
-        plan.add_fault(At::Ms(0), 2_000, FaultKind::Crash { node: slow });
+        plan.add_fault(At::Ms(0), 2_000, StoreFault::Crash { node: slow });
         plan.add_fault(
             At::Ms(0),
             from_ms + 2 * WINDOW_MS,
-            FaultKind::OneWay { from, to: vec![slow] },
+            StoreFault::OneWay { from, to: vec![slow] },
         );
     }
 }
 
 /// Pauses coordinators in the middle of requests.
-pub(super) fn interrupt_requests(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn interrupt_requests(plan: &mut ClusterPlan, rng: &mut Die) {
     let (client, rival) = (add_client(plan), add_client(plan));
     let timeout_ms = plan.settings.request_timeout_ms;
     let (put, all) = (Action::Put { bytes: 16, context: Context::None }, Some(Level::All));
@@ -79,14 +79,14 @@ pub(super) fn interrupt_requests(plan: &mut Scenario, rng: &mut Die) {
         if rng.chance(50) {
             // The write begins just before its client disconnects, and a replica does not ack it.
             let for_ms = timeout_ms * 5 / 4 - rng.within(10, 200);
-            plan.add_fault(At::Ms(at_ms), for_ms, FaultKind::Pause { node });
-            plan.add_fault(At::Ms(at_ms + for_ms - 5), 3_000, FaultKind::Pause { node: replica });
+            plan.add_fault(At::Ms(at_ms), for_ms, StoreFault::Pause { node });
+            plan.add_fault(At::Ms(at_ms + for_ms - 5), 3_000, StoreFault::Pause { node: replica });
             add_operation(plan, (at_ms + 1, client, node), key, put, all);
         } else {
             // The replies to a read differ, and wait until its deadline has passed.
-            let slow = FaultKind::SlowLink { from: node, to: replica, extra_ms: 150 };
+            let slow = StoreFault::SlowLink { from: node, to: replica, extra_ms: 150 };
             plan.add_fault(At::Ms(at_ms), 100, slow);
-            plan.add_fault(At::Ms(at_ms + 80), timeout_ms, FaultKind::Pause { node });
+            plan.add_fault(At::Ms(at_ms + 80), timeout_ms, StoreFault::Pause { node });
             add_operation(plan, (at_ms + 1, client, node), key.clone(), Action::Get, all);
             add_operation(plan, (at_ms + 50, rival, replica), key, put, Some(Level::One));
         }
@@ -95,11 +95,11 @@ pub(super) fn interrupt_requests(plan: &mut Scenario, rng: &mut Die) {
 
 /// A node misses writes, and gets requests for their keys as it returns. Its clock may be wrong by
 /// then, or those of all others meanwhile.
-pub(super) fn race_return(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn race_return(plan: &mut ClusterPlan, rng: &mut Die) {
     let Some((node, others)) = pick_owner(rng, plan) else { return };
     let (from_ms, for_ms) = (rng.within(2_000, 18_000), rng.within(2_000, 14_000));
-    let isolate = FaultKind::Isolate { node, clients: false };
-    match rng.pick(&[None, Some(FaultKind::Crash { node }), Some(isolate)]) {
+    let isolate = StoreFault::Isolate { node, clients: false };
+    match rng.pick(&[None, Some(StoreFault::Crash { node }), Some(isolate)]) {
         Some(what) => plan.add_fault(At::Ms(from_ms), for_ms, what),
         None => plan.add_suspend(from_ms, for_ms, node),
     }
@@ -108,7 +108,7 @@ pub(super) fn race_return(plan: &mut Scenario, rng: &mut Die) {
     let (wrong, wrong_ms, ms) =
         rng.pick(&[(vec![], 0, 0), own, (others.clone(), for_ms / 3, ms.abs())]);
     for node in wrong {
-        plan.add_fault(At::Ms(from_ms), wrong_ms, FaultKind::ClockStep { node, ms });
+        plan.add_fault(At::Ms(from_ms), wrong_ms, StoreFault::ClockStep { node, ms });
     }
     plan.settings.last_write.push("timed".to_owned());
     let (clients, put) =
@@ -135,7 +135,7 @@ pub(super) fn race_return(plan: &mut Scenario, rng: &mut Die) {
 
 /// While N changes, reads each write back through a node that lags: a proxy, which has an old ring,
 /// or an owner behind slow links.
-pub(super) fn race_resize(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn race_resize(plan: &mut ClusterPlan, rng: &mut Die) {
     let Some(change) = plan.changes.iter().find(|one| one.copies.is_some()) else { return };
     let (from_ms, copies, mut reader) = (change.at_ms, change.copies, rng.pick(&plan.owners()));
     let (proxies, mut writers): (Vec<NodeNo>, Vec<NodeNo>) =
@@ -144,21 +144,25 @@ pub(super) fn race_resize(plan: &mut Scenario, rng: &mut Die) {
     if plan.settings.hint_bytes_max == Some(1) {
         // It lacks what the others have written, and their copies may go.
         let (node, at_ms) = (reader, from_ms.saturating_sub(rng.within(5_000, 10_000)));
-        plan.add_fault(At::Ms(at_ms), from_ms - at_ms, FaultKind::Isolate { node, clients: false });
+        plan.add_fault(
+            At::Ms(at_ms),
+            from_ms - at_ms,
+            StoreFault::Isolate { node, clients: false },
+        );
     }
     if let Some(proxy) = proxies.first().filter(|_| copies < Some(plan.settings.replicas)) {
         // Its hedged reads reach the replicas that are retired.
-        let slow = FaultKind::SlowLink { from: *proxy, to: reader, extra_ms: 100 };
+        let slow = StoreFault::SlowLink { from: *proxy, to: reader, extra_ms: 100 };
         reader = *proxy;
         if plan.links.across_datacenters.is_none() {
             (plan.settings.read_quorum, plan.settings.write_quorum) = (Level::One, Level::All);
         }
         plan.add_fault(At::Ms(from_ms), WINDOW_MS, slow);
-        let full = FaultKind::DiskFull { node: reader, room_bytes: 0 };
+        let full = StoreFault::DiskFull { node: reader, room_bytes: 0 };
         plan.add_fault(At::Ms(from_ms), plan.length.faults_ms - from_ms, full);
     } else {
         for from in writers.iter().copied() {
-            let slow = FaultKind::SlowLink { from, to: reader, extra_ms: rng.within(100, 250) };
+            let slow = StoreFault::SlowLink { from, to: reader, extra_ms: rng.within(100, 250) };
             plan.add_fault(At::Ms(from_ms), WINDOW_MS, slow);
         }
     }
@@ -172,7 +176,7 @@ pub(super) fn race_resize(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// A datacenter loses all disks. A remote node that it cannot reach stops while it refills.
-pub(super) fn interrupt_refill(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn interrupt_refill(plan: &mut ClusterPlan, rng: &mut Die) {
     let (lost, remote) = plan.split(&plan.owners(), 1);
     if remote.len() < 2 {
         return;
@@ -180,26 +184,26 @@ pub(super) fn interrupt_refill(plan: &mut Scenario, rng: &mut Die) {
     let (at_ms, source) = (rng.within(3_000, 12_000), vec![rng.pick(&remote)]);
 
     for node in lost.iter().copied() {
-        plan.add_fault(At::Ms(at_ms), 1_000, FaultKind::WipedDisk { node });
+        plan.add_fault(At::Ms(at_ms), 1_000, StoreFault::WipedDisk { node });
     }
-    plan.add_fault(At::Ms(at_ms), 24_000, FaultKind::OneWay { from: lost, to: source.clone() });
-    let stop = FaultKind::RollingRestart { nodes: source, pause_ms: 4_000 };
+    plan.add_fault(At::Ms(at_ms), 24_000, StoreFault::OneWay { from: lost, to: source.clone() });
+    let stop = StoreFault::RollingRestart { nodes: source, pause_ms: 4_000 };
     plan.add_fault(At::Ms(at_ms + rng.within(8_000, 16_000)), 8_000, stop);
 }
 
 /// Slows down the disk of a node that receives replicas, and silences it once it has taken some.
-pub(super) fn race_hand_over(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn race_hand_over(plan: &mut ClusterPlan, rng: &mut Die) {
     let Some(change) = plan.changes.first() else { return };
     let staying = plan.owners_after(1);
     let node = rng.pick(if change.join.is_empty() { &staying } else { &change.join });
     let from_ms = change.at_ms;
     let for_ms = WINDOW_MS.min(plan.length.faults_ms - from_ms);
-    let slow = FaultKind::SlowDisk { node, factor: rng.within(20, 100) as u32 };
+    let slow = StoreFault::SlowDisk { node, factor: rng.within(20, 100) as u32 };
     plan.add_fault(At::Ms(from_ms), for_ms, slow);
     let [_, event, ..] = Moment::OF_RINGS;
     let taken = Trigger { event, machine: node.into(), count: rng.magnitude(1, 8), after_us: 0 };
     let silent =
-        rng.pick(&[FaultKind::Pause { node }, FaultKind::Isolate { node, clients: false }]);
+        rng.pick(&[StoreFault::Pause { node }, StoreFault::Isolate { node, clients: false }]);
     plan.add_fault(At::On(taken), rng.within(1_500, 5_000), silent);
     let (client, keys) = (add_client(plan), plan.keys());
     for at_ms in (from_ms..from_ms + for_ms / 2).step_by(40) {
@@ -210,7 +214,7 @@ pub(super) fn race_hand_over(plan: &mut Scenario, rng: &mut Die) {
 
 /// A node gets an older or an empty directory while replicas move. It stays within the budget,
 /// since a disaster would exempt the reads that it makes stale.
-pub(super) fn replace_in_hand_over(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn replace_in_hand_over(plan: &mut ClusterPlan, rng: &mut Die) {
     if plan.changes.is_empty() {
         return;
     }
@@ -225,28 +229,28 @@ pub(super) fn replace_in_hand_over(plan: &mut Scenario, rng: &mut Die) {
             after_us: rng.within(0, 3_000),
         }),
     };
-    let image = FaultKind::RolledBackDisk { node, restarted: rng.chance(50) };
-    let what = rng.weighted(&[(3, image), (1, FaultKind::WipedDisk { node })]);
-    let faults = plan.faults.len();
+    let image = StoreFault::RolledBackDisk { node, restarted: rng.chance(50) };
+    let what = rng.weighted(&[(3, image), (1, StoreFault::WipedDisk { node })]);
+    let before = plan.faults.clone();
     plan.add_fault(at, rng.magnitude(100, 5_000), what);
     if !plan.is_within_budget() {
-        plan.faults.truncate(faults);
+        plan.faults = before;
     }
 }
 
 /// One owner, and the others; `None`: there are fewer than three.
-fn pick_owner(rng: &mut Die, plan: &Plan) -> Option<(NodeNo, Vec<NodeNo>)> {
+fn pick_owner(rng: &mut Die, plan: &ClusterPlan) -> Option<(NodeNo, Vec<NodeNo>)> {
     let mut owners = plan.owners();
     (owners.len() > 2).then(|| (owners.remove(rng.index(owners.len())), owners))
 }
 
-pub(super) fn add_client(plan: &mut Plan) -> ClientNo {
+pub(super) fn add_client(plan: &mut ClusterPlan) -> ClientNo {
     plan.clients.push(ClientPlan { patience_ms: plan.settings.request_timeout_ms, ..PLAIN_CLIENT });
     ClientNo(plan.clients.len() as u32)
 }
 
 fn add_operation(
-    plan: &mut Plan,
+    plan: &mut ClusterPlan,
     (at_ms, client, node): (u64, ClientNo, NodeNo),
     key: String,
     action: Action,

@@ -3,12 +3,12 @@
 use crate::dice::Die;
 use crate::machine::{ClientNo, NodeNo};
 
-use super::super::{Action, Context, Level, Operation, Plan, Scenario};
+use super::super::{Action, ClusterPlan, Context, Level, Operation};
 
 /// Times to live, in seconds: some end between two requests, and one outlasts the run.
 const TTLS_S: [u32; 5] = [1, 3, 6, 15, 1_000];
 
-pub(super) fn keep_alives(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn keep_alives(plan: &mut ClusterPlan, rng: &mut Die) {
     let mut added = Vec::new();
     let percent = rng.pick(&[0, 5, 20]);
     for operation in plan.operations.iter().filter(|operation| !operation.action.is_listing()) {
@@ -25,7 +25,7 @@ pub(super) fn keep_alives(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// A login, keep-alives and reads, then a write with the login's context that races a keep-alive.
-fn session(rng: &mut Die, plan: &Plan, number: u64) -> Vec<Operation> {
+fn session(rng: &mut Die, plan: &ClusterPlan, number: u64) -> Vec<Operation> {
     let lww = plan.settings.last_write.first().filter(|_| rng.chance(50));
     let key = format!("{}/session{number}", lww.map_or("b", String::as_str));
     let mut at_ms = rng.within(0, plan.length.faults_ms / 2);
@@ -53,7 +53,7 @@ fn session(rng: &mut Die, plan: &Plan, number: u64) -> Vec<Operation> {
     operations
 }
 
-fn keep_alive(rng: &mut Die, plan: &Plan, key: &str, at_ms: u64) -> Operation {
+fn keep_alive(rng: &mut Die, plan: &ClusterPlan, key: &str, at_ms: u64) -> Operation {
     let context = rng.pick(&[Context::None, Context::First, Context::Last]);
     Operation {
         action: Action::Put { bytes: 0, context },
@@ -63,7 +63,7 @@ fn keep_alive(rng: &mut Die, plan: &Plan, key: &str, at_ms: u64) -> Operation {
 }
 
 /// A GET by any client at any node.
-fn read(rng: &mut Die, plan: &Plan, key: &str, at_ms: u64) -> Operation {
+fn read(rng: &mut Die, plan: &ClusterPlan, key: &str, at_ms: u64) -> Operation {
     Operation {
         id: 0,
         at_ms,

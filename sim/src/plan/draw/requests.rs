@@ -2,7 +2,7 @@
 
 use super::FAULTS_MS;
 use crate::dice::Die;
-use crate::plan::{Action, ClientPlan, Context, Level, Operation, Scenario};
+use crate::plan::{Action, ClientPlan, ClusterPlan, Context, Level, Operation};
 
 /// The number of the first key with a tag.
 const TAGGED: u64 = 7;
@@ -17,7 +17,7 @@ pub(super) const PLAIN_CLIENT: ClientPlan = ClientPlan {
     pipeline_max: None,
 };
 
-pub(super) fn clients(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn clients(plan: &mut ClusterPlan, rng: &mut Die) {
     let count = rng.within(1, 8);
     let client = |_| ClientPlan {
         retries: rng.pick(&[0, 0, 1, 3]),
@@ -31,7 +31,7 @@ pub(super) fn clients(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// Draws the mix of a seed, and then each operation.
-pub(super) fn operations(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn operations(plan: &mut ClusterPlan, rng: &mut Die) {
     // Every seed reads and writes. Half of the seeds have each of the other actions.
     let mut weights = [100, 100, 50, 50, 50, 50]
         .map(|percent| if rng.chance(percent) { rng.magnitude(1, 16) } else { 0 });
@@ -91,7 +91,7 @@ pub(super) fn operations(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// The levels that a request may name, with their weights.
-fn levels(plan: &Scenario) -> Vec<(u64, Level)> {
+fn levels(plan: &ClusterPlan) -> Vec<(u64, Level)> {
     let mut levels = Vec::new();
     if !plan.changes_copies() {
         levels.extend([(3, Level::Quorum), (2, Level::One), (1, Level::All)]);
@@ -131,7 +131,7 @@ impl Keys {
 }
 
 /// Clients use new keys all the time, and delete none. So a replica that was away lacks some.
-pub(super) fn fresh_keys(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn fresh_keys(plan: &mut ClusterPlan, rng: &mut Die) {
     for op in plan.operations.iter_mut().filter(|op| !op.action.is_listing()) {
         if let Action::Delete { .. } = op.action {
             op.action = Action::Put { bytes: 16, context: Context::None };
@@ -143,7 +143,7 @@ pub(super) fn fresh_keys(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// Some reads ask for all that their client has seen, and some of these wait for something newer.
-pub(super) fn reads_after(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn reads_after(plan: &mut ClusterPlan, rng: &mut Die) {
     let (percent, waits) = (rng.pick(&[20, 20, 80]), [(20, 0), (1, 300), (1, 2_000), (1, 4_000)]);
     for op in plan.operations.iter_mut().filter(|op| op.action == Action::Get) {
         op.after_ms = rng.chance(percent).then(|| rng.weighted(&waits));

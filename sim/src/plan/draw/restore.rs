@@ -2,7 +2,7 @@
 //! the restore is over, so they show that the cluster keeps its promises afterwards.
 
 use super::super::restore::ROUNDS;
-use super::super::{At, Comeback, Directory, FaultKind, Scenario, TableDamage};
+use super::super::{At, ClusterPlan, Comeback, Directory, StoreFault, TableDamage};
 use crate::dice::Die;
 
 /// Time for the writes, the collection of tombstones, and the checks.
@@ -11,7 +11,7 @@ const RESTORE_MS: u64 = 70_000;
 const CLIENTS_MS: u64 = 10_000;
 
 /// Puts a restore in front of the operations.
-pub(super) fn cluster_restore(plan: &mut Scenario, die: &mut Die) {
+pub(super) fn cluster_restore(plan: &mut ClusterPlan, die: &mut Die) {
     let mut left = plan.node_numbers();
     // The weight of nodes that keep their own directory: none, some, or most.
     let own = die.pick(&[0, 0, 4, 16]);
@@ -37,9 +37,9 @@ pub(super) fn cluster_restore(plan: &mut Scenario, die: &mut Die) {
     let for_ms = RESTORE_MS + nodes.iter().map(|node| node.after_ms).sum::<u64>();
     // Other faults and moves often leave it unknown what each directory holds.
     if die.chance(50) {
-        plan.faults.clear();
+        plan.faults.retain(|fault| !fault.what.is_basic());
         plan.changes.clear();
-        plan.extras.change_options.clear();
+        plan.change_options.clear();
     }
     // What a backup holds is known only if every acked write is on the disk.
     plan.settings.sync_always = true;
@@ -49,7 +49,7 @@ pub(super) fn cluster_restore(plan: &mut Scenario, die: &mut Die) {
     }
     plan.length.faults_ms = for_ms + CLIENTS_MS;
     plan.length.total_ms = plan.length.faults_ms;
-    plan.add_fault(At::Ms(0), for_ms, FaultKind::ClusterRestore { nodes });
+    plan.add_fault(At::Ms(0), for_ms, StoreFault::ClusterRestore { nodes });
 }
 
 fn draw_directory(die: &mut Die, own: u64) -> Directory {

@@ -5,10 +5,10 @@ use super::cluster::{self, OWNER};
 use crate::dice::Die;
 use crate::machine::NodeNo;
 use crate::plan::extras::{Adjustment, ChangeOption};
-use crate::plan::{At, FaultKind, Level, NEVER_MS, NodePlan, RingChange, Scenario};
+use crate::plan::{At, ClusterPlan, Level, NEVER_MS, NodePlan, RingChange, StoreFault};
 
 /// An empty change between these times, and the storage nodes before it.
-fn begin(plan: &Scenario, rng: &mut Die, from_ms: u64, to_ms: u64) -> (RingChange, Vec<NodeNo>) {
+fn begin(plan: &ClusterPlan, rng: &mut Die, from_ms: u64, to_ms: u64) -> (RingChange, Vec<NodeNo>) {
     let mut at_ms = rng.within(from_ms, to_ms);
     // Options name their change by its time.
     while plan.changes.iter().any(|change| change.at_ms == at_ms) {
@@ -18,13 +18,13 @@ fn begin(plan: &Scenario, rng: &mut Die, from_ms: u64, to_ms: u64) -> (RingChang
     (RingChange { at_ms, asked: rng.sample(&plan.node_numbers(), 1), ..Default::default() }, owners)
 }
 
-fn add(plan: &mut Scenario, change: RingChange) {
+fn add(plan: &mut ClusterPlan, change: RingChange) {
     plan.changes.push(change);
     plan.changes.sort_by_key(|change| change.at_ms);
 }
 
 /// Adds a spare in the datacenter of `node`. Now and then it brings a new zone.
-pub(super) fn spare_beside(plan: &mut Scenario, rng: &mut Die, node: NodeNo) -> NodeNo {
+pub(super) fn spare_beside(plan: &mut ClusterPlan, rng: &mut Die, node: NodeNo) -> NodeNo {
     let zones = plan.zones() + u32::from(rng.chance(20));
     let (zone, datacenter) =
         (rng.within(1, zones.into()) as u32, plan.nodes[node.index()].datacenter);
@@ -33,7 +33,7 @@ pub(super) fn spare_beside(plan: &mut Scenario, rng: &mut Die, node: NodeNo) -> 
 
 /// Adds `change`, with new nodes where too few of `owners` would be left, and sometimes more.
 pub(super) fn add_with_successors(
-    plan: &mut Scenario,
+    plan: &mut ClusterPlan,
     rng: &mut Die,
     mut change: RingChange,
     owners: &[NodeNo],
@@ -51,7 +51,7 @@ pub(super) fn add_with_successors(
     add(plan, change);
 }
 
-pub(super) fn joins_and_leaves(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn joins_and_leaves(plan: &mut ClusterPlan, rng: &mut Die) {
     for _ in 0..rng.magnitude(1, 3) {
         let (mut change, owners) = begin(plan, rng, 500, FAULTS_MS * 7 / 8);
         if rng.chance(25) {
@@ -73,7 +73,7 @@ pub(super) fn joins_and_leaves(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// The checks of a changing N need every read to meet every write.
-pub(super) fn make_quorums_meet(plan: &mut Scenario) {
+pub(super) fn make_quorums_meet(plan: &mut ClusterPlan) {
     let (is_single, settings) = (plan.datacenters() == 1, &mut plan.settings);
     settings.read_quorum = if is_single { settings.read_quorum } else { Level::Quorum };
     settings.write_quorum = match settings.read_quorum {
@@ -86,7 +86,7 @@ pub(super) fn make_quorums_meet(plan: &mut Scenario) {
 }
 
 /// N changes, in one datacenter. A single node may begin alone.
-pub(super) fn resize(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn resize(plan: &mut ClusterPlan, rng: &mut Die) {
     let datacenter = (plan.datacenters() > 1).then(|| rng.within(1, 2) as u32);
     let (owners, mut join) = (plan.owners(), Vec::new());
     if datacenter.is_none() && rng.chance(15) {
@@ -106,7 +106,7 @@ pub(super) fn resize(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// A new datacenter gets replicas. Mostly the first one loses its own then, and its nodes leave.
-pub(super) fn relocation(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn relocation(plan: &mut ClusterPlan, rng: &mut Die) {
     let (from_ms, copies) =
         (plan.changes.last().map_or(500, |last| last.at_ms), plan.settings.replicas);
     if plan.datacenters() > 1 || from_ms > FAULTS_MS / 2 || copies > 3 {
@@ -127,16 +127,16 @@ pub(super) fn relocation(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// An owner is gone for so long that an operator removes it. Then it is back.
-pub(super) fn removal(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn removal(plan: &mut ClusterPlan, rng: &mut Die) {
     let (change, owners) = begin(plan, rng, 3_000, FAULTS_MS / 3);
     let (node, at_ms) = (rng.pick(&owners), change.at_ms - rng.within(100, 2_500));
     if owners.len() > 2 && plan.copies_max() > 1 {
         add_with_successors(plan, rng, RingChange { remove: vec![node], ..change }, &owners);
         // If clients still reach it, it must not serve them stale data.
-        let cut_off = FaultKind::Isolate { node, clients: rng.chance(30) };
+        let cut_off = StoreFault::Isolate { node, clients: rng.chance(30) };
         let what = rng.weighted(&[
-            (1, FaultKind::Away { node }),
-            (1, FaultKind::LongPause { node }),
+            (1, StoreFault::Away { node }),
+            (1, StoreFault::LongPause { node }),
             (2, cut_off),
         ]);
         if plan.datacenters() == 1 && rng.chance(40) {
@@ -147,7 +147,7 @@ pub(super) fn removal(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// Most owners lose their disks at one moment. They are back when there was time to give them up.
-pub(super) fn lost_majority(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn lost_majority(plan: &mut ClusterPlan, rng: &mut Die) {
     let (change, owners) = begin(plan, rng, 2_000, 8_000);
     if owners.len() > 2 {
         let count = rng.within(owners.len() as u64 / 2 + 1, owners.len() as u64 - 1) as usize;
@@ -157,30 +157,30 @@ pub(super) fn lost_majority(plan: &mut Scenario, rng: &mut Die) {
             plan.add_fault(
                 At::Ms(at_ms),
                 rng.within(24_000, FAULTS_MS),
-                FaultKind::WipedDisk { node },
+                StoreFault::WipedDisk { node },
             );
         }
     }
 }
 
 /// A storage node gets another weight or zone.
-pub(super) fn adjustment(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn adjustment(plan: &mut ClusterPlan, rng: &mut Die) {
     let (change, owners) = begin(plan, rng, 500, FAULTS_MS * 3 / 4);
     let (node, vnodes) = (rng.pick(&owners), plan.settings.vnodes);
     let weight = Adjustment::Weight(rng.pick(&[1, vnodes / 2, 2 * vnodes, 4 * vnodes]));
     let zone = Adjustment::Zone(1 + (plan.nodes[node.index()].zone + rng.index(3) as u32) % 4);
     let option = ChangeOption { at_ms: change.at_ms, node, what: rng.pick(&[weight, zone]) };
-    plan.extras.change_options.push(option);
+    plan.change_options.push(option);
     add(plan, change);
 }
 
 /// True if the time of a change can be checked while one fault lasts.
-fn allows_dead_end(plan: &Scenario) -> bool {
-    plan.faults.is_empty() && plan.datacenters() == 1 && !plan.changes_copies()
+fn allows_dead_end(plan: &ClusterPlan) -> bool {
+    plan.basic_faults().is_empty() && plan.datacenters() == 1 && !plan.changes_copies()
 }
 
 /// Up to three nodes join. One of them or an owner dies for good meanwhile, and is removed.
-pub(super) fn dead_node_in_open_change(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn dead_node_in_open_change(plan: &mut ClusterPlan, rng: &mut Die) {
     if !allows_dead_end(plan) || plan.settings.replicas < 2 {
         return;
     }
@@ -198,11 +198,11 @@ pub(super) fn dead_node_in_open_change(plan: &mut Scenario, rng: &mut Die) {
     // The operator lets it join if a refusal advises that.
     spare_beside(plan, rng, node);
     add_with_successors(plan, rng, RingChange { remove: vec![node], ..removal }, &owners);
-    plan.add_fault(At::Ms(dead_ms), FAULTS_MS, FaultKind::Away { node });
+    plan.add_fault(At::Ms(dead_ms), FAULTS_MS, StoreFault::Away { node });
 }
 
 /// An owner leaves while its disk stays full.
-pub(super) fn full_node_leaves(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn full_node_leaves(plan: &mut ClusterPlan, rng: &mut Die) {
     if !allows_dead_end(plan) {
         return;
     }
@@ -214,5 +214,5 @@ pub(super) fn full_node_leaves(plan: &mut Scenario, rng: &mut Die) {
     add_with_successors(plan, rng, RingChange { leave: vec![node], ..change }, &owners);
     // The log notices a full disk when it needs another segment.
     plan.settings.segment_bytes = rng.pick(&[4 << 10, plan.settings.segment_bytes]);
-    plan.add_fault(At::Ms(at_ms), FAULTS_MS, FaultKind::DiskFull { node, room_bytes: 0 });
+    plan.add_fault(At::Ms(at_ms), FAULTS_MS, StoreFault::DiskFull { node, room_bytes: 0 });
 }

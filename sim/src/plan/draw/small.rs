@@ -26,7 +26,7 @@ use super::{incidents, triggers};
 use crate::dice::{Dice, Die};
 use crate::machine::NodeNo;
 use crate::plan::contract::Contract;
-use crate::plan::{At, FaultKind, Length, Level, NodePlan, Scenario};
+use crate::plan::{At, ClusterPlan, Length, Level, NodePlan, StoreFault};
 
 /// A row of a table: its name, and what it adds to a plan.
 type Row = (&'static str, fn(&mut Case));
@@ -53,7 +53,7 @@ pub(crate) const SMALL_SEEDS: u64 = PAIRS * ROUNDS.len() as u64;
 
 /// A plan while it is drawn.
 struct Case {
-    plan: Scenario,
+    plan: ClusterPlan,
     die: Die,
     /// The node that the state is about.
     node: NodeNo,
@@ -66,7 +66,7 @@ struct Case {
     command_ms: u64,
 }
 
-impl Scenario {
+impl ClusterPlan {
     /// The plan of a small cluster.
     pub(crate) fn draw_small(seed: u64) -> Self {
         // Both tables advance with each seed, so that a few seeds have many of their rows.
@@ -202,12 +202,15 @@ impl Case {
         let (id, what) =
             (self.plan.next_fault_id(), of_kind(&mut self.die, &self.plan, kind, node));
         self.plan.add_fault(At::Ms(at_ms), self.die.magnitude(10, 6_000), what);
-        self.plan.aims.insert(id, Aim::at_any_step(node, &mut self.die));
+        let aim = Aim::at_any_step(node, &mut self.die);
+        if let Some(fault) = self.plan.faults.iter_mut().find(|fault| fault.id == id) {
+            fault.aim = Some(aim);
+        }
         self.describe(&format!("{kind} at a step"));
     }
 
     /// Adds a fault for as long as the state lasts.
-    fn fault(&mut self, what: FaultKind) {
+    fn fault(&mut self, what: StoreFault) {
         self.plan.add_fault(At::Ms(self.from_ms), self.until_ms - self.from_ms, what);
     }
 
@@ -242,11 +245,11 @@ impl Case {
         if far.is_empty() { near } else { far }
     }
 
-    fn finish(self) -> Scenario {
+    fn finish(self) -> ClusterPlan {
         let mut plan = self.plan;
         plan.settle_contract();
         plan.operations.sort_by_key(|op| (op.at_ms, op.id));
-        if plan.extras.formed_batches {
+        if plan.formed_batches {
             plan.form_batches();
         }
         plan
@@ -254,7 +257,7 @@ impl Case {
 }
 
 /// A few nodes on clean links, with any settings.
-fn small_cluster(seed: u64, die: &mut Die) -> Scenario {
+fn small_cluster(seed: u64, die: &mut Die) -> ClusterPlan {
     let mut plan = cluster::empty(seed, true);
     let counts = die.weighted(&[(10, &[3][..]), (5, &[4]), (1, &[2]), (3, &[2, 2]), (1, &[3, 3])]);
     plan.nodes = cluster::owners(die, counts);
@@ -285,8 +288,8 @@ fn small_cluster(seed: u64, die: &mut Die) -> Scenario {
     incidents::clean_setup(&mut plan, die);
     cluster::fit_knobs(&mut plan, die);
     plan.clients[0].patience_ms = plan.settings.request_timeout_ms;
-    plan.extras.contract = Some(Contract::Availability);
-    plan.extras.linux_tcp = true;
+    plan.contract = Some(Contract::Availability);
+    plan.linux_tcp = true;
     plan
 }
 
@@ -299,7 +302,7 @@ mod tests {
     #[test]
     fn a_round_crosses_the_two_tables() {
         let mut met = BTreeSet::new();
-        for plan in (0..PAIRS).map(Scenario::draw_small) {
+        for plan in (0..PAIRS).map(ClusterPlan::draw_small) {
             let (state, operations) = plan.about.split_once("; ").unwrap();
             met.extend(operations.split("; ").map(|name| (state.to_owned(), name.to_owned())));
         }
@@ -310,8 +313,8 @@ mod tests {
     #[test]
     fn plans_of_all_rounds_can_run_and_are_read_as_written() {
         for seed in (0..SMALL_SEEDS).step_by(23).chain([u64::MAX]) {
-            let plan = Scenario::draw_small(seed);
-            assert_eq!(Scenario::from_json(&plan.to_json()).unwrap(), plan, "seed {seed}");
+            let plan = ClusterPlan::draw_small(seed);
+            assert_eq!(ClusterPlan::from_json(&plan.to_json()).unwrap(), plan, "seed {seed}");
         }
     }
 }

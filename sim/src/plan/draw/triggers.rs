@@ -2,13 +2,14 @@
 //! most wait for one that the plan causes.
 
 use starling_harness::internal::aimed_faults;
+use starling_harness::plan::Plan as _;
 
 use super::SMALLEST;
 use super::fault::of_kind;
 use crate::dice::{Dice, Die};
 use crate::machine::{Machine, NodeNo};
 use crate::plan::contract::REPLACING;
-use crate::plan::{At, Directory, Fault, FaultKind, Moment, Plan, Scenario, Trigger};
+use crate::plan::{At, ClusterPlan, Directory, Moment, PlannedFault, StoreFault, Trigger};
 
 /// The kinds of second strikes.
 pub(super) const STRIKES: [&str; 8] = [
@@ -37,7 +38,7 @@ pub(super) fn after(rng: &mut Die, event: Moment, machine: impl Into<Machine>) -
 }
 
 /// An event of the storage node `node`, or an ack to a client.
-pub(super) fn any(plan: &Plan, rng: &mut Die, node: NodeNo) -> At {
+pub(super) fn any(plan: &ClusterPlan, rng: &mut Die, node: NodeNo) -> At {
     let event = match rng.index(20) {
         0..7 => {
             let client = Machine::Client(rng.pick(&plan.operations).client);
@@ -51,7 +52,7 @@ pub(super) fn any(plan: &Plan, rng: &mut Die, node: NodeNo) -> At {
 }
 
 /// Power is lost again and again during writes.
-pub(super) fn torn_writes(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn torn_writes(plan: &mut ClusterPlan, rng: &mut Die) {
     plan.settings.engine = Some(SMALLEST);
     for _ in 0..rng.within(4, 15) {
         let node = rng.pick(&plan.owners());
@@ -61,9 +62,9 @@ pub(super) fn torn_writes(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// Nodes die in the middle of what they do for others: a forwarded write, or a collection.
-pub(super) fn interruptions(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn interruptions(plan: &mut ClusterPlan, rng: &mut Die) {
     // A collection needs all nodes.
-    let may_collect = plan.faults.is_empty();
+    let may_collect = plan.basic_faults().is_empty();
     let (event, count) = rng.weighted(&[
         (4, (Moment::DOT_MINTED, 8)),
         (may_collect.into(), (Moment::TOMBSTONE_COLLECTED, 2)),
@@ -73,14 +74,14 @@ pub(super) fn interruptions(plan: &mut Scenario, rng: &mut Die) {
         plan.add_fault(
             after(rng, event, node),
             rng.magnitude(100, 3_000),
-            FaultKind::Crash { node },
+            StoreFault::Crash { node },
         );
     }
 }
 
 /// Short faults right after steps of recoveries and ring changes. They hit the node that takes the
 /// step, or any other, which may be helping it.
-pub(super) fn second_strikes(plan: &mut Scenario, rng: &mut Die) {
+pub(super) fn second_strikes(plan: &mut ClusterPlan, rng: &mut Die) {
     for steps in [recovery_steps(plan), ring_steps(plan)].iter().filter(|steps| !steps.is_empty()) {
         for _ in 0..rng.within(1, 3) {
             let ((events, at), kind) = (rng.pick(steps), rng.pick(&STRIKES));
@@ -92,24 +93,23 @@ pub(super) fn second_strikes(plan: &mut Scenario, rng: &mut Die) {
 }
 
 /// Faults that wait for any response, message or call to the disk, as those of other servers do.
-pub(super) fn aims(plan: &mut Scenario, _: &mut Die) {
+pub(super) fn aims(plan: &mut ClusterPlan, _: &mut Die) {
     for (fault, aim) in aimed_faults(Dice::new(plan.seed), &plan.stage(), &plan.owners()) {
         let id = plan.next_fault_id();
-        plan.attempt(|plan| {
-            plan.faults.extend(Fault::of_common(&fault).map(|fault| Fault { id, ..fault }));
-            plan.aims.extend(aim.map(|aim| (id, aim)));
-        });
+        if let Some(fault) = PlannedFault::of_common(fault) {
+            plan.attempt(|plan| plan.insert_fault(PlannedFault { id, aim, ..fault }));
+        }
     }
 }
 
 /// Events, and a node that has them.
 type Steps = Vec<(&'static [Moment], NodeNo)>;
 
-fn recovery_steps(plan: &Plan) -> Steps {
+fn recovery_steps(plan: &ClusterPlan) -> Steps {
     let mut steps = Steps::new();
-    for fault in &plan.faults {
+    for fault in plan.basic_faults() {
         let mut nodes = fault.what.nodes();
-        if let FaultKind::ClusterRestore { nodes: all } = &fault.what {
+        if let StoreFault::ClusterRestore { nodes: all } = &fault.what {
             nodes = all
                 .iter()
                 .filter(|one| one.directory != Directory::Own)
@@ -137,7 +137,7 @@ fn recovery_steps(plan: &Plan) -> Steps {
     steps
 }
 
-fn ring_steps(plan: &Plan) -> Steps {
+fn ring_steps(plan: &ClusterPlan) -> Steps {
     let (mut steps, all): (_, &'static [Moment]) = (Steps::new(), &Moment::OF_RINGS);
     let [given, taken, removed, voted] = [0, 1, 2, 3].map(|at| &all[at..=at]);
     // Faults often hold later changes up until the end.

@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use super::policies;
 use crate::dice::Dice;
 use crate::observed::operator::BucketProbe;
-use crate::plan::Scenario;
+use crate::plan::ClusterPlan;
 use crate::run::cluster::Cluster;
 use crate::run::cluster::encryption::{Caller, client};
 
@@ -45,7 +45,7 @@ struct Item {
 }
 
 /// Returns what one node says; `None`: this run does not ask.
-pub(crate) async fn probe(plan: &Arc<Scenario>, cluster: &Cluster) -> Option<BucketProbe> {
+pub(crate) async fn probe(plan: &Arc<ClusterPlan>, cluster: &Cluster) -> Option<BucketProbe> {
     let mut die = Dice::new(plan.seed).stream("buckets", 0, 0);
     let keys = plan.keys();
     if keys.is_empty() || !die.chance(PERCENT) {
@@ -68,10 +68,10 @@ pub(crate) async fn probe(plan: &Arc<Scenario>, cluster: &Cluster) -> Option<Buc
 }
 
 /// The bucket that the probe leaves out.
-fn unlisted(plan: &Scenario) -> Option<&'static str> {
+fn unlisted(plan: &ClusterPlan) -> Option<&'static str> {
     let is_hurried = plan.settings.request_timeout_ms < REGISTERS_TIMEOUT_MS;
     let is_far = plan.links.across_datacenters.is_some();
-    (is_hurried && is_far && plan.extras.registers.is_some()).then_some(super::registers::BUCKET)
+    (is_hurried && is_far && plan.registers.is_some()).then_some(super::registers::BUCKET)
 }
 
 async fn ask_all(
@@ -159,8 +159,7 @@ mod tests {
 
     #[test]
     fn only_a_short_timeout_across_datacenters_leaves_the_registers_out() {
-        let mut plan =
-            (1..).map(Scenario::draw).find(|plan| plan.extras.registers.is_some()).unwrap();
+        let mut plan = (1..).map(ClusterPlan::draw).find(|plan| plan.registers.is_some()).unwrap();
         for (timeout_ms, is_far, is_left_out) in
             [(1_999, true, true), (2_000, true, false), (1_999, false, false)]
         {

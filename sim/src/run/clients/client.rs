@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use crate::events;
 use crate::history::{Asked, Flaw, Kind, OpId, Outcome, ValueId};
 use crate::machine::{ClientNo, NodeNo};
-use crate::plan::{Action, ClientPlan, Context, Level, Operation, Plan, Scenario};
+use crate::plan::{Action, ClientPlan, ClusterPlan, Context, Level, Operation};
 
 use super::answer;
 use super::used_keys::UsedKeys;
@@ -34,7 +34,7 @@ const DAY_MS: u64 = 86_400_000;
 /// What a client remembers.
 pub(crate) struct Session {
     pub(crate) keys: Arc<UsedKeys>,
-    pub(crate) plan: Arc<Scenario>,
+    pub(crate) plan: Arc<ClusterPlan>,
     pub(crate) recorder: Arc<Recorder>,
     client: ClientNo,
     pub(crate) client_plan: ClientPlan,
@@ -104,7 +104,7 @@ impl Ask {
 
 /// Starts every client of the plan. Each stops when the faults end.
 pub(crate) fn start_all(
-    plan: &Arc<Scenario>,
+    plan: &Arc<ClusterPlan>,
     cluster: &Arc<Cluster>,
     recorder: &Arc<Recorder>,
     start_ns: u64,
@@ -131,7 +131,7 @@ pub(crate) fn start_all(
 /// Waits until every client has finished what it began. Returns a sentence for each that is late.
 pub(crate) async fn join_all(
     mut done: mpsc::UnboundedReceiver<ClientNo>,
-    plan: &Plan,
+    plan: &ClusterPlan,
 ) -> Vec<String> {
     let mut waiting = plan.client_numbers();
     let all = async {
@@ -153,7 +153,7 @@ pub(crate) async fn join_all(
 impl Session {
     /// A client without any context.
     pub(crate) fn new(
-        plan: &Arc<Scenario>,
+        plan: &Arc<ClusterPlan>,
         cluster: &Cluster,
         recorder: &Arc<Recorder>,
         client: ClientNo,
@@ -248,7 +248,7 @@ impl Session {
             Action::Get => {
                 if let Some(waits_ms) = operation.after_ms {
                     let for_value =
-                        waits_ms > 0 && self.plan.extras.creation_clients.contains(&self.client);
+                        waits_ms > 0 && self.plan.creation_clients.contains(&self.client);
                     let token = self.context(&operation.key, Context::Last);
                     if for_value || token.is_some() {
                         ask.waits_ms = waits_ms.min(budget::request_max_ms(&self.plan));
@@ -389,7 +389,7 @@ impl Session {
     fn is_global(&self, ask: &Ask) -> bool {
         ask.level == Some(Level::Each)
             && !(ask.listed || ask.renews || ask.replaces_all)
-            && self.plan.extras.global_clients.contains(&self.client)
+            && self.plan.global_clients.contains(&self.client)
     }
 
     /// The number of datacenters that have replicas at some time of the run.

@@ -35,7 +35,7 @@ const SLOW: u64 = 20;
 /// Returns the requests that stayed.
 pub(crate) async fn run(cluster: &Arc<Cluster>) -> Vec<crowd::Request> {
     let plan = &cluster.plan;
-    let Some(size) = plan.extras.crowd.filter(|_| Crowd::fits(plan)) else { return Vec::new() };
+    let Some(size) = plan.crowd.filter(|_| Crowd::fits(plan)) else { return Vec::new() };
     let mut die = Dice::new(plan.seed).stream("crowd", 1, 0);
     let nodes = [(); 2].map(|()| die.pick(&plan.node_numbers()));
     let mut clients = Clients { cluster: Arc::clone(cluster), size, die, nodes, seen: Vec::new() };
@@ -46,7 +46,7 @@ pub(crate) async fn run(cluster: &Arc<Cluster>) -> Vec<crowd::Request> {
         let buckets = [
             Some(("crowd", room.isqrt() / 2)),
             plan.settings.last_write.first().map(|name| (&**name, room / 24)),
-            plan.extras.registers.map(|_| (registers::BUCKET, u64::MAX)),
+            plan.registers.map(|_| (registers::BUCKET, u64::MAX)),
         ];
         for (bucket, most) in buckets.into_iter().flatten() {
             let key = format!("/v1/kv/{bucket}/crowd");

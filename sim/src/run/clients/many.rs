@@ -136,8 +136,7 @@ impl Session {
     /// Lists all keys of the bucket of `operation`, page by page.
     pub(crate) async fn list_bucket(&mut self, operation: &Operation, limit: u64, end_ns: u64) {
         let bucket = operation.key.split_once('/').unwrap_or_default().0.to_owned();
-        let prefix =
-            if self.plan.extras.prefix_listings && limit.is_multiple_of(3) { PREFIX } else { "" };
+        let prefix = if self.plan.prefix_listings && limit.is_multiple_of(3) { PREFIX } else { "" };
         let with_bucket = format!("{bucket}/{prefix}");
         let keys = self.keys.with_prefix(&with_bucket);
         let waits_ms = BUCKET_PAGES_MAX * self.client_plan.patience_ms;

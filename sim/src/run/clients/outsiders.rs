@@ -17,7 +17,7 @@ use starling_world::{machine, rng, time};
 use tokio::sync::oneshot;
 
 use crate::machine::NodeNo;
-use crate::plan::Scenario;
+use crate::plan::ClusterPlan;
 
 use crate::run::cluster::{Cluster, RPC_PORT, address};
 use crate::run::cluster::{encryption, node};
@@ -32,7 +32,7 @@ const CALLED: NodeNo = NodeNo(1);
 const CLAIMED: NodeNo = NodeNo(2);
 
 /// Calls a node in all ways that it must refuse. Returns a sentence for each that it accepts.
-pub(crate) async fn let_in(plan: &Arc<Scenario>, cluster: &Cluster) -> Vec<String> {
+pub(crate) async fn let_in(plan: &Arc<ClusterPlan>, cluster: &Cluster) -> Vec<String> {
     if !plan.settings.tls || plan.nodes.len() < 2 {
         return Vec::new();
     }
@@ -48,7 +48,7 @@ pub(crate) async fn let_in(plan: &Arc<Scenario>, cluster: &Cluster) -> Vec<Strin
     answered.await.expect("the observer's machine is never stopped")
 }
 
-async fn accepted(plan: &Scenario, own: SocketAddr, folder: NodeId) -> Vec<String> {
+async fn accepted(plan: &ClusterPlan, own: SocketAddr, folder: NodeId) -> Vec<String> {
     let mut accepted = Vec::new();
     if is_connected(plan, folder, None).await {
         accepted.push(format!("{CALLED} accepts a caller without encryption as {CLAIMED}"));
@@ -67,8 +67,8 @@ fn called() -> SocketAddr {
 }
 
 /// True if the node takes this caller for [`CLAIMED`].
-async fn is_connected(plan: &Scenario, folder: NodeId, tls: Option<Tls>) -> bool {
-    let linearizable = plan.extras.registers.iter().map(|_| super::registers::BUCKET.to_owned());
+async fn is_connected(plan: &ClusterPlan, folder: NodeId, tls: Option<Tls>) -> bool {
+    let linearizable = plan.registers.iter().map(|_| super::registers::BUCKET.to_owned());
     let policies = node::config(plan, CLAIMED).policies();
     let policies = policies.with_linearizable(linearizable.collect()).digest();
     let local = LocalInfo::new(node::CLUSTER, &CLAIMED.to_string(), folder, 1 << 40);

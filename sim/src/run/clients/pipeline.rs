@@ -15,7 +15,7 @@ use starling_world::{time, trace};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::events;
-use crate::plan::{Operation, Scenario};
+use crate::plan::{ClusterPlan, Operation};
 
 use super::client::{Ask, Session};
 use crate::run::cluster::encryption::{access_token, connect};
@@ -64,7 +64,7 @@ enum Line {
 impl Line {
     /// Connects and sends `requests`.
     async fn open(
-        plan: &Scenario,
+        plan: &ClusterPlan,
         address: SocketAddr,
         requests: impl Iterator<Item = Request>,
         deadline: time::Instant,

@@ -20,7 +20,7 @@ use crate::dice::Dice;
 use crate::events;
 use crate::machine::NodeNo;
 use crate::observed::policies::{Policies, Request, What};
-use crate::plan::Plan;
+use crate::plan::ClusterPlan;
 use crate::plan::extras::{Conflicts, Creation};
 use crate::run::cluster::encryption;
 use crate::run::cluster::{Cluster, add_machine};
@@ -61,7 +61,7 @@ struct Users {
 impl Workload {
     /// Starts the creations, whose times count from `start_ns`. `None`: the plan has none.
     pub(crate) fn begin(cluster: &Arc<Cluster>, start_ns: u64) -> Option<Self> {
-        cluster.plan.extras.creations.first()?;
+        cluster.plan.creations.first()?;
         let users = Users {
             cluster: Arc::clone(cluster),
             requests: Arc::default(),
@@ -71,7 +71,7 @@ impl Workload {
             [0, 1].map(|at| add_machine(&format!("bucket user {at}"), FIRST_MACHINE + at));
         let racing = users.clone();
         let running = start(machines[0], async move {
-            let creations = racing.cluster.plan.extras.creations.iter();
+            let creations = racing.cluster.plan.creations.iter();
             join_all(creations.map(|creation| racing.race(creation, start_ns))).await;
         });
         Some(Self {
@@ -94,7 +94,7 @@ impl Workload {
     pub(crate) async fn finish(&mut self) {
         let users = self.users.clone();
         let finals = start(self.machines[1], async move {
-            let creations = users.cluster.plan.extras.creations.iter();
+            let creations = users.cluster.plan.creations.iter();
             let buckets: BTreeSet<u32> = creations.map(|creation| creation.bucket).collect();
             let (mut finals, deadline) = (Vec::new(), time::now() + SETTLE_WITHIN);
             for bucket in [LAST].into_iter().chain(buckets) {
@@ -310,7 +310,7 @@ fn policy_in(body: &Value) -> Option<Conflicts> {
 
 /// True if a linearizable write that `took` so long has used up the longest timeout that the nodes
 /// allow, and its round trips between datacenters can take longer.
-fn had_too_little_time(plan: &Plan, took: Duration) -> bool {
+fn had_too_little_time(plan: &ClusterPlan, took: Duration) -> bool {
     let Some(wan) = plan.links.across_datacenters else { return false };
     let timeout = Duration::from_millis(budget::request_max_ms(plan));
     took >= timeout && timeout < Duration::from_micros(2 * WAN_ROUND_TRIPS * wan.delay_max_us)
@@ -323,7 +323,7 @@ mod tests {
 
     #[test]
     fn only_a_write_that_times_out_within_three_wan_round_trips_had_too_little_time() {
-        let mut plan = crate::plan::draw(1);
+        let mut plan = ClusterPlan::draw_basic(1);
         plan.clients.clear();
         plan.settings.request_timeout_ms = 600;
         for (delay_us, took_ms, expected) in [

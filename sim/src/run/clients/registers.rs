@@ -45,7 +45,7 @@ fn name(key: usize) -> String {
 impl Workload {
     /// Looks where the keys are. `None`: the plan has no such bucket.
     pub(crate) async fn prepare(cluster: &Arc<Cluster>) -> Option<Self> {
-        let (plan, all) = (cluster.plan.extras.registers?, &cluster.plan);
+        let (plan, all) = (cluster.plan.registers?, &cluster.plan);
         let mut workload = Self {
             cluster: Arc::clone(cluster),
             plan,

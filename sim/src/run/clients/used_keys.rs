@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use crate::plan::Plan;
+use crate::plan::ClusterPlan;
 
 /// The keys of a plan, each with the time of its first operation.
 pub(crate) struct UsedKeys {
@@ -15,7 +15,7 @@ pub(crate) struct UsedKeys {
 }
 
 impl UsedKeys {
-    pub(crate) fn new(plan: &Plan) -> Self {
+    pub(crate) fn new(plan: &ClusterPlan) -> Self {
         let mut first_ms = BTreeMap::new();
         for operation in &plan.operations {
             let first = first_ms.entry(operation.key.clone()).or_insert(plan.length.faults_ms);

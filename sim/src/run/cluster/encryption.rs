@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 use super::credentials::{issue, second_secret};
 use crate::observed::operator::Token;
-use crate::plan::Scenario;
+use crate::plan::ClusterPlan;
 
 /// The file with the secret, on the disk of each node.
 pub(crate) const SECRET_FILE: &str = "/secret";
@@ -40,9 +40,9 @@ pub(crate) fn secrets() -> Secrets {
 }
 
 /// Which nodes the clients of `plan` trust. `None`: their connections are not encrypted.
-fn trust(plan: &Scenario) -> Option<Trust> {
+fn trust(plan: &ClusterPlan) -> Option<Trust> {
     static TRUST: [OnceLock<Trust>; 2] = [OnceLock::new(), OnceLock::new()];
-    let rotates = plan.extras.access.is_some_and(|access| access.rotate_ms.is_some());
+    let rotates = plan.access.is_some_and(|access| access.rotate_ms.is_some());
     let trust = || {
         let secrets = Secrets { other: rotates.then(second_secret), ..secrets() };
         Trust::in_cluster(&secrets).expect("the cryptography works")
@@ -53,7 +53,7 @@ fn trust(plan: &Scenario) -> Option<Trust> {
 /// A client that sends the current token with all rights, if nodes require one.
 pub(crate) struct Caller {
     client: Client,
-    plan: Arc<Scenario>,
+    plan: Arc<ClusterPlan>,
 }
 
 impl Caller {
@@ -83,22 +83,22 @@ impl Caller {
 }
 
 /// The token that clients send now; `None`: nodes require none.
-pub(crate) fn access_token(plan: &Scenario) -> Option<String> {
-    issue(plan.extras.access?, Token::Full)
+pub(crate) fn access_token(plan: &ClusterPlan) -> Option<String> {
+    issue(plan.access?, Token::Full)
 }
 
 /// A client of the node at `address`.
-pub(crate) fn client(plan: &Arc<Scenario>, address: SocketAddr) -> Caller {
+pub(crate) fn client(plan: &Arc<ClusterPlan>, address: SocketAddr) -> Caller {
     Caller { client: anonymous_client(plan, address), plan: Arc::clone(plan) }
 }
 
 /// A client of the node at `address` without an access token.
-pub(crate) fn anonymous_client(plan: &Scenario, address: SocketAddr) -> Client {
+pub(crate) fn anonymous_client(plan: &ClusterPlan, address: SocketAddr) -> Client {
     Client::new(address).with_tls(trust(plan))
 }
 
 /// Connects to the node at `address`, as a client does.
-pub(crate) async fn connect(plan: &Scenario, address: SocketAddr) -> io::Result<Stream> {
+pub(crate) async fn connect(plan: &ClusterPlan, address: SocketAddr) -> io::Result<Stream> {
     let stream = TcpStream::connect(address).await?;
     match trust(plan) {
         Some(trust) => trust.connect(stream).await,

@@ -15,7 +15,7 @@ use starling_harness::run::{self, BoxFuture, OwnFaults};
 
 use crate::history::{Disturbance, Effect, Target};
 use crate::machine::{Machine, NodeNo};
-use crate::plan::{Damage, FaultKind, Scenario};
+use crate::plan::{ClusterPlan, Damage, StoreFault};
 
 use folder::Taken;
 pub(crate) use folder::{snapshot_folder, snapshot_name};
@@ -30,7 +30,7 @@ const LOOK: Duration = Duration::from_millis(10);
 #[derive(Clone)]
 pub(crate) struct Faults {
     common: Arc<run::Faults>,
-    plan: Arc<Scenario>,
+    plan: Arc<ClusterPlan>,
     cluster: Arc<Cluster>,
     state: Arc<Mutex<State>>,
 }
@@ -105,7 +105,7 @@ impl Faults {
 impl OwnFaults for Faults {
     fn change(&self, place: usize, begins: bool) {
         let fault = &self.plan.faults[place];
-        if let FaultKind::DamagedTable { node, how } = fault.what {
+        if let StoreFault::DamagedTable { node, how } = fault.what {
             // A running process would go on reading the open file. One that starts anew misses it.
             if matches!(how, Damage::Cut | Damage::Gone) {
                 self.set_down(place, &[node], Death::Kill, begins);
@@ -118,10 +118,10 @@ impl OwnFaults for Faults {
         } else {
             // A snapshot that was cut short is checked all the same.
             let is_cut_short = lock(&self.state).unfinished.remove(&place);
-            if is_cut_short && !matches!(fault.what, FaultKind::Snapshot { .. }) {
+            if is_cut_short && !matches!(fault.what, StoreFault::Snapshot { .. }) {
                 self.skip(place);
             }
-            if matches!(fault.what, FaultKind::CopiedFolder { .. }) {
+            if matches!(fault.what, StoreFault::CopiedFolder { .. }) {
                 self.end_copy(place);
             }
             // The scripts of the others take their nodes down.
@@ -133,15 +133,15 @@ impl OwnFaults for Faults {
         let what = &self.plan.faults[place].what;
         let third = Duration::from_millis(self.plan.faults[place].for_ms / 3);
         Box::pin(async move {
-            let done = if let FaultKind::RestoredSnapshot { node } = what {
+            let done = if let StoreFault::RestoredSnapshot { node } = what {
                 self.restore(place, *node, third).await
-            } else if let FaultKind::ClusterRestore { nodes } = what {
+            } else if let StoreFault::ClusterRestore { nodes } = what {
                 self.restore_cluster(place, nodes).await
-            } else if let FaultKind::CopiedFolder { node, apart } = what {
+            } else if let StoreFault::CopiedFolder { node, apart } = what {
                 self.copy_folder(place, *node, apart.then_some(third)).await
-            } else if let FaultKind::DamagedFile { node, file, how } = what {
+            } else if let StoreFault::DamagedFile { node, file, how } = what {
                 self.damage_file(place, *node, *file, *how).await
-            } else if let FaultKind::Snapshot { node, power_after_us } = what {
+            } else if let StoreFault::Snapshot { node, power_after_us } = what {
                 self.take_snapshot(place, *node, power_after_us.map(Duration::from_micros)).await;
                 Ok(())
             } else {

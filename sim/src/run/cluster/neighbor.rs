@@ -19,7 +19,7 @@ use super::{Cluster, RPC_PORT, address};
 use super::{encryption, node};
 use crate::events;
 use crate::machine::NodeNo;
-use crate::plan::Scenario;
+use crate::plan::ClusterPlan;
 use crate::plan::extras::Neighbor;
 use crate::run::clients::registers;
 
@@ -35,8 +35,8 @@ const STAYS: Duration = Duration::from_secs(10);
 
 /// The configured id of the plan's own cluster. The manual demands one where the address of a seed
 /// node may lead to another cluster.
-pub(crate) fn configured_id(plan: &Scenario) -> Option<&'static str> {
-    let displaced = plan.extras.neighbor?.node;
+pub(crate) fn configured_id(plan: &ClusterPlan) -> Option<&'static str> {
+    let displaced = plan.neighbor?.node;
     let is_seed = plan.node_numbers().into_iter().any(|at| plan.seeds_of(at).contains(&displaced));
     is_seed.then_some("planned")
 }
@@ -87,7 +87,7 @@ pub(crate) async fn run(
 }
 
 fn config(
-    plan: &Scenario,
+    plan: &ClusterPlan,
     name: NodeNo,
     founders: [NodeNo; 2],
     [own, seed]: [IpAddr; 2],
@@ -107,7 +107,7 @@ fn config(
         replication: Replication { n: 2, r: Level::One, w: Level::One },
         ..node::config(plan, NodeNo(1))
     };
-    config.linearizable_buckets.extend(plan.extras.registers.map(|_| registers::BUCKET.to_owned()));
+    config.linearizable_buckets.extend(plan.registers.map(|_| registers::BUCKET.to_owned()));
     config
 }
 

@@ -27,7 +27,7 @@ use crate::history::{self, Health, Listed, View};
 use crate::machine::NodeNo;
 use crate::observed::operator::Placement;
 use crate::plan::extras::Names;
-use crate::plan::{self, EngineSettings, Level, Plan, Settings};
+use crate::plan::{self, ClusterPlan, EngineSettings, Level, Settings};
 
 use super::credentials;
 use super::encryption;
@@ -78,7 +78,7 @@ impl Nodes for Starling {
 /// The configuration of a node's process. Writes its secret to the disk, if there is one.
 pub(crate) async fn prepare(site: &Site) -> Result<Config, String> {
     let mut config = config(&site.plan, site.node);
-    if let Some(names) = site.plan.extras.names {
+    if let Some(names) = site.plan.names {
         use_names(&mut config, &site.plan, names);
     }
     if let Some(ip) = site.elsewhere {
@@ -86,19 +86,19 @@ pub(crate) async fn prepare(site: &Site) -> Result<Config, String> {
         config.rpc = SocketAddr::new(ip, RPC_PORT).to_string();
         config.advertise = Advertise { rpc: config.rpc.clone(), http: config.http.clone() };
     }
-    let extras = &site.plan.extras;
-    if let Some(bytes) = extras.first_memtable_bytes.filter(|_| site.is_first) {
+    let plan = &site.plan;
+    if let Some(bytes) = plan.first_memtable_bytes.filter(|_| site.is_first) {
         config.storage.memtable_bytes = bytes;
     }
-    if extras.access.is_some() {
+    if plan.access.is_some() {
         config.security.access = Access::Required;
     }
-    config.linearizable_buckets.extend(extras.registers.map(|_| registers::BUCKET.to_owned()));
-    if extras.autojoining(&site.plan).contains(&site.node) {
-        config.autojoin_s = extras.autojoin_s.unwrap_or(0);
+    config.linearizable_buckets.extend(plan.registers.map(|_| registers::BUCKET.to_owned()));
+    if plan.autojoining().contains(&site.node) {
+        config.autojoin_s = plan.autojoin_s.unwrap_or(0);
     }
     if site.plan.settings.tls {
-        let written = match extras.access.filter(|access| access.has_edits()) {
+        let written = match plan.access.filter(|access| access.has_edits()) {
             Some(access) => credentials::maintain_secret_file(access, site.node).await,
             None => encryption::write_secret().await,
         };
@@ -108,7 +108,7 @@ pub(crate) async fn prepare(site: &Site) -> Result<Config, String> {
 }
 
 /// Puts names in place of the rpc addresses.
-fn use_names(config: &mut Config, plan: &Plan, names: Names) {
+fn use_names(config: &mut Config, plan: &ClusterPlan, names: Names) {
     let listed = config.members.iter_mut().map(|member| &mut member.rpc);
     for text in listed.chain(&mut config.seeds).chain([&mut config.advertise.rpc]) {
         if let Some(node) = plan.node_numbers().into_iter().find(|n| at(*n, RPC_PORT) == *text) {
@@ -143,7 +143,7 @@ async fn serve(node: &Node, mut questions: mpsc::UnboundedReceiver<Question>) ->
 ///
 /// Each part is built in one expression, so that no setting is written twice. A test shows that
 /// every setting reaches the node.
-pub(crate) fn config(plan: &Plan, node: NodeNo) -> Config {
+pub(crate) fn config(plan: &ClusterPlan, node: NodeNo) -> Config {
     let is_spare = |node: &NodeNo| plan.nodes[node.index()].spare;
     let listed = plan.node_numbers().into_iter().filter(|node| !is_spare(node));
     let base = match &plan.founding {
@@ -243,7 +243,7 @@ fn or(planned: Option<impl Into<u64>>, default: usize) -> usize {
 }
 
 /// The configuration of a node that finds the others at the addresses of a few seeds.
-fn finding(plan: &Plan, seeds: &[NodeNo], node: NodeNo) -> Config {
+fn finding(plan: &ClusterPlan, seeds: &[NodeNo], node: NodeNo) -> Config {
     let mut config = default_config(CLUSTER, node, Vec::new());
     let own = member(plan, node);
     (config.http, config.rpc) = (own.http.clone(), own.rpc.clone());
@@ -258,7 +258,7 @@ fn at(node: NodeNo, port: u16) -> String {
     SocketAddr::new(address(node), port).to_string()
 }
 
-fn member(plan: &Plan, node: NodeNo) -> Member {
+fn member(plan: &ClusterPlan, node: NodeNo) -> Member {
     let mut member = Member::new(&node.to_string(), at(node, RPC_PORT), at(node, HTTP_PORT));
     let planned = &plan.nodes[node.index()];
     member.zone = format!("z{}", planned.zone);
@@ -472,7 +472,7 @@ mod tests {
     /// node. A new setting does not compile here until it has a value.
     #[test]
     fn each_setting_of_a_plan_reaches_the_node() {
-        let mut plan = plan::draw(1);
+        let mut plan = ClusterPlan::draw_basic(1);
         plan.founding = None;
         plan.nodes = [1, 2, 3].map(|zone| plan::NodePlan { zone, ..plan.nodes[0] }).into();
         plan.settings = Settings {

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::history::{Ring, View};
 use crate::machine::NodeNo;
 use crate::observed::operator::Placement;
-use crate::plan::Scenario;
+use crate::plan::ClusterPlan;
 
 /// Makes nodes.
 pub(crate) trait Nodes: Send + Sync + 'static {
@@ -50,7 +50,7 @@ pub(crate) struct Site {
     /// True for the first process of its node.
     pub(crate) is_first: bool,
     /// The plan.
-    pub(crate) plan: Arc<Scenario>,
+    pub(crate) plan: Arc<ClusterPlan>,
     /// The node.
     pub(crate) node: NodeNo,
     /// The address, if it is not the one that the others know.

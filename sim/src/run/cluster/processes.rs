@@ -14,13 +14,13 @@ use super::HTTP_PORT;
 use super::encryption;
 use super::nodes::{Nodes, Question, Site};
 use crate::machine::NodeNo;
-use crate::plan::Scenario;
+use crate::plan::ClusterPlan;
 use crate::run::lock;
 use crate::run::story::{self, Performer};
 
 /// The processes of the nodes of one run.
 pub(crate) struct Processes {
-    pub(crate) plan: Arc<Scenario>,
+    pub(crate) plan: Arc<ClusterPlan>,
     pub(crate) nodes: Arc<dyn Nodes>,
     /// Only a story has one.
     pub(crate) performer: Option<Performer>,
@@ -32,7 +32,7 @@ pub(crate) struct Processes {
 
 impl Processes {
     pub(crate) fn new(
-        plan: Arc<Scenario>,
+        plan: Arc<ClusterPlan>,
         nodes: Arc<dyn Nodes>,
         performer: Option<Performer>,
     ) -> Arc<Self> {

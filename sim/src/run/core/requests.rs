@@ -30,15 +30,13 @@ const HANDOFF_MACHINE: u32 = 9;
 pub(super) async fn send(cluster: &Arc<Cluster>, core: &[NodeNo]) -> Vec<Wait> {
     let (cluster, core) = (Arc::clone(cluster), core.to_vec());
     let work = async move {
-        let buckets = [BUCKET, BUCKET]
-            .into_iter()
-            .chain(cluster.plan.extras.registers.map(|_| registers::BUCKET));
+        let buckets =
+            [BUCKET, BUCKET].into_iter().chain(cluster.plan.registers.map(|_| registers::BUCKET));
         let buckets = buckets.flat_map(|bucket| std::iter::repeat_n(bucket, core.len()));
         let keys: Vec<String> =
             (0..).zip(buckets).map(|(at, bucket)| format!("{bucket}/key{at}")).collect();
         let ring = common_ring(&cluster, &core, &keys).await;
-        let Some(ring) =
-            ring.filter(|ring| ring.is_closed || cluster.plan.extras.contract.is_some())
+        let Some(ring) = ring.filter(|ring| ring.is_closed || cluster.plan.contract.is_some())
         else {
             return vec![exempt(Awaited::Response, "ring-change"); keys.len()];
         };

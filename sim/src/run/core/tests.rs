@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use starling_harness::report::{Report, Verdict};
 
-use crate::plan::Scenario;
+use crate::plan::ClusterPlan;
 use crate::run::{Keeping, run_version};
 
 /// Runs the canonical plan with a dead n3, no requests, and `fields`.
@@ -14,7 +14,7 @@ fn run(replicas: u32, fields: &Value) -> Report {
     plan["settings"]["replicas"] = replicas.into();
     plan["settings"]["anti_entropy_ms"] = 10_000.into();
     plan.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
-    run_version(&Scenario::from_json(&plan.to_string()).unwrap(), Keeping::Nothing, None).report
+    run_version(&ClusterPlan::from_json(&plan.to_string()).unwrap(), Keeping::Nothing, None).report
 }
 
 fn fault(at_ms: u64, for_ms: u64, kind: &str, node: &str) -> Value {

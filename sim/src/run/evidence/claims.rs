@@ -16,7 +16,7 @@ use crate::history::{
     Pruned, RingTaken,
 };
 use crate::machine::NodeNo;
-use crate::plan::Plan;
+use crate::plan::ClusterPlan;
 
 /// What nodes noted.
 #[derive(Debug, Default)]
@@ -39,8 +39,8 @@ pub(crate) struct Claims {
 
 impl Claims {
     /// Reads the trace of a run of `plan` with these `keys`.
-    pub(crate) fn read(plan: &Plan, keys: &[KeyInfo], trace: &Trace) -> Self {
-        let words = Words::new(plan, keys);
+    pub(crate) fn read(plan: &ClusterPlan, keys: &[KeyInfo], trace: &Trace) -> Self {
+        let words = Words::of(plan, keys);
         let (mut claims, mut actors) = (Self::default(), Actors::default());
         for event in trace.events() {
             let number = event.process.machine.number();

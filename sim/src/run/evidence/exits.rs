@@ -13,7 +13,7 @@ use super::claims;
 use crate::events::{ProcessEnding, Words, match_event, node, world};
 use crate::history::Health;
 use crate::machine::NodeNo;
-use crate::plan::Plan;
+use crate::plan::ClusterPlan;
 
 /// The 5 s for which a start waits for its own name, by the fastest clock.
 const NAME_AWAITED_NS: u64 = 4_500_000_000;
@@ -81,7 +81,7 @@ impl Process {
     }
 
     /// What it takes each other node for now.
-    pub(crate) fn beliefs(self, plan: &Plan) -> BTreeMap<NodeNo, Health> {
+    pub(crate) fn beliefs(self, plan: &ClusterPlan) -> BTreeMap<NodeNo, Health> {
         let kinds = [
             node::MemberUp::NAME,
             node::MemberSuspect::NAME,
@@ -91,7 +91,7 @@ impl Process {
         ];
         let mut changes = kinds.map(|kind| trace::events_of(self.0, kind)).concat();
         changes.sort_by_key(|event| event.at_ns);
-        let nodes = Words::new(plan, &[]).nodes;
+        let nodes = Words::of(plan, &[]).nodes;
         let beliefs = changes.iter().filter_map(claims::health);
         beliefs.filter_map(|(member, health)| Some((*nodes.get(&member.0)?, health))).collect()
     }

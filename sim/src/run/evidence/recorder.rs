@@ -10,7 +10,7 @@ use starling_world::trace;
 use crate::events::{clients, world};
 use crate::history::{Asked, History, KeyIndex, KeyInfo, Kind, OpId, Operation, Outcome, ValueId};
 use crate::machine::{ClientNo, NodeNo};
-use crate::plan::Plan;
+use crate::plan::ClusterPlan;
 
 use crate::run::lock;
 
@@ -39,7 +39,7 @@ pub(crate) struct Begin<'a> {
 
 impl Recorder {
     /// A recorder of the keys of `plan`, with nothing in its history.
-    pub(crate) fn new(plan: &Plan) -> Self {
+    pub(crate) fn new(plan: &ClusterPlan) -> Self {
         let mut inner = Inner::default();
         for name in plan.keys() {
             inner.keys.insert(name.clone(), KeyIndex(inner.history.keys.len() as u32));

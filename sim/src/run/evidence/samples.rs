@@ -26,7 +26,7 @@ use starling::{rpc, storage};
 
 use crate::history::{History, KeyIndex, Outcome, Sample};
 use crate::machine::NodeNo;
-use crate::plan::Plan;
+use crate::plan::ClusterPlan;
 
 use crate::run::cluster::nodes::Gauge;
 
@@ -71,7 +71,7 @@ pub(crate) fn gauges(node: &Node) -> Vec<Gauge> {
 /// limit, so no ack may report more. One may that was given for a lost coordinator: it counts what
 /// another replica has merged. `found`: when that was done for a key.
 pub(crate) fn most_siblings(
-    plan: &Plan,
+    plan: &ClusterPlan,
     history: &History,
     found: &[(KeyIndex, u64)],
 ) -> Vec<Sample> {

@@ -7,7 +7,7 @@ use starling_world::trace::{Event, Trace};
 use crate::events::{SECOND_LOOKS, Words, match_event, node, world};
 use crate::history::{Did, HintChange, KeyIndex, KeyInfo, Step, ValueId, Vote, Written};
 use crate::machine::NodeNo;
-use crate::plan::Plan;
+use crate::plan::ClusterPlan;
 
 /// What the trace tells.
 #[derive(Debug, Default)]
@@ -20,13 +20,13 @@ impl Steps {
     /// Reads the trace of a run of `plan` with these `keys`. `values` are the values that clients
     /// sent, by their words.
     pub(crate) fn read(
-        plan: &Plan,
+        plan: &ClusterPlan,
         keys: &[KeyInfo],
         values: &[(u64, ValueId)],
         trace: &Trace,
     ) -> Self {
         let mut reader = Reader {
-            words: Words::new(plan, keys),
+            words: Words::of(plan, keys),
             partitions: plan.settings.partitions,
             hint_key: None,
             shallow: None,

@@ -22,7 +22,7 @@ use crate::history::{Disturbance, Effect, Ring};
 use crate::machine::NodeNo;
 use crate::observed::operator::Placement;
 use crate::plan::extras::Adjustment;
-use crate::plan::{Plan, RingChange, Scenario};
+use crate::plan::{ClusterPlan, RingChange};
 
 pub(crate) use self::refusal::Refusal;
 use self::refusal::{Code, Remedy};
@@ -131,7 +131,7 @@ impl Changes {
     }
 
     /// Says what a change that had its time still waits for, if no fault can be the reason.
-    pub(crate) async fn late(&self, plan: &Plan, cluster: &Cluster) -> Option<String> {
+    pub(crate) async fn late(&self, plan: &ClusterPlan, cluster: &Cluster) -> Option<String> {
         if trace::count(events::MayStopYes::NAME) > 0 {
             return None;
         } else if let Some(faulty) = plan.lasting_faults() {
@@ -142,7 +142,7 @@ impl Changes {
         let had_time = plan.changes.last().is_some_and(had_time);
         let rejoins = plan.changes.iter().skip(1).any(|change| is_autojoin(&cluster.plan, change));
         // A rejoin begins with its node's restart, whenever the leave has closed.
-        let quiet_ms = cluster.plan.extras.autojoin_s.unwrap_or(0) * 1_000;
+        let quiet_ms = cluster.plan.autojoin_s.unwrap_or(0) * 1_000;
         let waited_ms = (starling_world::now() - lock(&self.state).began_ns) / 1_000_000;
         let had_time = had_time && (!rejoins || waited_ms >= quiet_ms + budget::CALM_MOVE_MS);
         let is_calm = self.faults.effects_so_far().is_empty();
@@ -287,7 +287,7 @@ async fn make_all(
         };
         lock(state).is_overdue = false;
         trace::add(events::RingChanged { ring, joined: change.join.len() }.pack());
-        for option in plan.extras.options_of(change) {
+        for option in plan.options_of(change) {
             trace::add(match option.what {
                 Adjustment::Weight(_) => events::RingWeight { ring }.pack(),
                 Adjustment::Zone(_) => events::RingZone { ring }.pack(),
@@ -490,7 +490,7 @@ async fn attempt(
         None => present["copies"].as_u64().unwrap_or(0),
     };
     let has_copies = change.copies.is_none_or(|wanted| copies == u64::from(wanted));
-    let options = plan.extras.options_of(change);
+    let options = plan.options_of(change);
     // The response shows no weights or zones. Committing them twice does no harm.
     let mut is_made =
         has_copies && (options.is_empty() || change.join.len() + change.leaving().count() > 0);
@@ -605,8 +605,8 @@ fn post(path: &str, body: &Value) -> Request {
 }
 
 /// True if the nodes make `change` by themselves: the first one, and any that repeats it.
-fn is_autojoin(plan: &Scenario, change: &RingChange) -> bool {
-    let is_same = !change.join.is_empty() && change.join == plan.extras.autojoining(plan);
+fn is_autojoin(plan: &ClusterPlan, change: &RingChange) -> bool {
+    let is_same = !change.join.is_empty() && change.join == plan.autojoining();
     is_same && change.leaving().next().is_none() && change.copies.is_none()
 }
 

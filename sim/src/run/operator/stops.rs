@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) async fn run(cluster: Arc<Cluster>, operator: MachineId, plan_start_ns: u64) {
     let faults_ms = cluster.plan.length.faults_ms;
     let time_of = |ms: u64| plan_start_ns + ms * 1_000_000;
-    for stop in cluster.plan.extras.stops.iter().copied().filter(|stop| stop.at_ms < faults_ms) {
+    for stop in cluster.plan.stops.iter().copied().filter(|stop| stop.at_ms < faults_ms) {
         sleep_until(time_of(stop.at_ms)).await;
         trace::add(events::MayStopRequest { node: stop.node, asked: stop.asked }.pack());
         let Some(may_stop) = ask(&cluster, operator, stop).await else { continue };

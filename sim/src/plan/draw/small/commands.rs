@@ -4,7 +4,7 @@ use super::super::{restore, ring};
 use super::{Case, Row, requests};
 use crate::machine::NodeNo;
 use crate::plan::extras::{Adjustment, ChangeOption, Conflicts, Creation, Stop};
-use crate::plan::{At, FaultKind, RingChange};
+use crate::plan::{At, RingChange, StoreFault};
 
 /// The last one takes as long as many others, so it has no company.
 pub(super) const COMMANDS: &[Row] = &[
@@ -41,7 +41,7 @@ fn create(case: &mut Case, bucket: u32, at_ms: u64, write_ms: u64) {
     let (nodes, die) = (case.plan.node_numbers(), &mut case.die);
     let writers = if die.chance(50) { vec![case.node] } else { die.sample(&nodes, 2) };
     let conflicts = die.weighted(&[(5, Conflicts::Linearizable), (1, Conflicts::Lww)]);
-    let creations = &mut case.plan.extras.creations;
+    let creations = &mut case.plan.creations;
     creations.push(Creation {
         at_ms,
         bucket,
@@ -114,8 +114,8 @@ pub(super) fn remove(case: &mut Case) {
     let (node, at_ms) = (target(case, &owners), change.earliest_ms());
     let change = RingChange { remove: vec![node], ..change };
     ring::add_with_successors(&mut case.plan, &mut case.die, change, &owners);
-    let cut_off = FaultKind::Isolate { node, clients: false };
-    let what = case.die.weighted(&[(1, FaultKind::Away { node }), (3, cut_off)]);
+    let cut_off = StoreFault::Isolate { node, clients: false };
+    let what = case.die.weighted(&[(1, StoreFault::Away { node }), (3, cut_off)]);
     away(case, at_ms, 14_000, what);
     // Further states are placed around this one.
     case.until_ms = at_ms + 14_000;
@@ -129,7 +129,7 @@ fn give_up(case: &mut Case) {
     }
     let lost = case.die.sample(&owners, owners.len() / 2 + 1);
     for node in lost.iter().copied() {
-        away(case, change.earliest_ms(), 24_000, FaultKind::WipedDisk { node });
+        away(case, change.earliest_ms(), 24_000, StoreFault::WipedDisk { node });
     }
     ring::add_with_successors(
         &mut case.plan,
@@ -140,7 +140,7 @@ fn give_up(case: &mut Case) {
 }
 
 /// Adds the fault that calls for a command, with requests before its end and at its end.
-fn away(case: &mut Case, at_ms: u64, for_ms: u64, what: FaultKind) {
+fn away(case: &mut Case, at_ms: u64, for_ms: u64, what: StoreFault) {
     let back_ms = at_ms + for_ms;
     case.last_until(back_ms + 3_000);
     case.moments.extend([back_ms - 3_000, back_ms + case.die.magnitude(1, 1_500)]);
@@ -177,7 +177,7 @@ fn adjust(case: &mut Case) {
     let times = [0, pause_ms(case)];
     for (what, after_ms) in steps.into_iter().zip(times).take(1 + case.die.index(2)) {
         let (change, _) = begin(case, after_ms);
-        case.plan.extras.change_options.push(ChangeOption { at_ms: change.at_ms, node, what });
+        case.plan.change_options.push(ChangeOption { at_ms: change.at_ms, node, what });
         case.plan.changes.push(change);
     }
 }
@@ -186,8 +186,8 @@ fn adjust(case: &mut Case) {
 fn maintain(case: &mut Case) {
     let (node, asked) = (case.die.pick(&case.others()), case.die.pick(&case.others()));
     let stop = Stop { at_ms: case.moments[2], node, asked, for_ms: case.die.magnitude(100, 2_000) };
-    case.plan.attempt(|plan| plan.extras.stops.push(stop));
-    case.plan.extras.inspect_every_ms = Some(1_000);
+    case.plan.attempt(|plan| plan.stops.push(stop));
+    case.plan.inspect_every_ms = Some(1_000);
     if case.die.chance(50) {
         requests::registers(case);
     }

@@ -76,7 +76,7 @@ fn puts_to_all(case: &mut Case) {
     case.plan
         .attempt(|plan| plan.operations[first..].iter_mut().for_each(|op| op.level = Some(level)));
     let clients = case.die.subset(&case.plan.client_numbers());
-    case.plan.attempt(|plan| plan.extras.global_clients = clients);
+    case.plan.attempt(|plan| plan.global_clients = clients);
 }
 
 fn deletes(case: &mut Case) {
@@ -114,7 +114,7 @@ fn puts_at_limits(case: &mut Case) {
 
 fn crowd(case: &mut Case) {
     let crowd = Crowd { watchers: 4, writers: case.die.pick(&[8, 8, 64]) };
-    case.plan.extras.crowd = Crowd::fits(&case.plan).then_some(crowd);
+    case.plan.crowd = Crowd::fits(&case.plan).then_some(crowd);
     if case.die.chance(50) {
         case.plan.settings.last_write.push("b".to_owned());
     }
@@ -125,7 +125,7 @@ fn waiting_reads(case: &mut Case) {
     let wait: Request = |op, die| op.after_ms = Some(die.pick(&[0, 0, 300, 1_500]));
     let write = if case.die.chance(30) { expiring_put } else { any_write };
     let clients = send(case, "b/wait", &[write, wait, write]);
-    case.plan.extras.creation_clients = case.die.sample(&clients, 1);
+    case.plan.creation_clients = case.die.sample(&clients, 1);
 }
 
 fn listings(case: &mut Case) {
@@ -144,7 +144,7 @@ fn batches(case: &mut Case) {
             false => client.pipeline_max = Some(4),
         }
     }
-    case.plan.extras.formed_batches = true;
+    case.plan.formed_batches = true;
 }
 
 pub(super) fn registers(case: &mut Case) {
@@ -152,7 +152,7 @@ pub(super) fn registers(case: &mut Case) {
         (case.from_ms - 1_000, case.until_ms + case.die.pick(&[500, 500, 8_000]));
     let (keys, every_ms) = (case.die.pick(&[2, 4, 8, 16]), ((to_ms - from_ms) / 100).max(70));
     let ttl_percent = Some(case.die.pick(&[10, 80]));
-    case.plan.extras.registers.get_or_insert(Registers {
+    case.plan.registers.get_or_insert(Registers {
         clients: 2,
         keys,
         every_ms,
@@ -164,7 +164,7 @@ pub(super) fn registers(case: &mut Case) {
 
 fn transfers(case: &mut Case) {
     registers(case);
-    if let Some(registers) = &mut case.plan.extras.registers {
+    if let Some(registers) = &mut case.plan.registers {
         registers.bulk = Some(case.die.weighted(&[(1, Bulk::Past), (2, Bulk::Ahead)]));
     }
 }

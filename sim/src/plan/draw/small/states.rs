@@ -5,7 +5,7 @@ use starling_harness::plan::draw::signed;
 use super::super::SMALLEST;
 use super::{Case, Row, commands};
 use crate::machine::NodeNo;
-use crate::plan::{At, FaultKind};
+use crate::plan::{At, StoreFault};
 
 pub(super) const STATES: &[Row] = &[
     ("all is well", |_| {}),
@@ -13,7 +13,7 @@ pub(super) const STATES: &[Row] = &[
     ("a node is paused", |case| case.fault_of_kind("pause")),
     ("a node is suspended", suspended),
     ("a node is cut off", |case| {
-        case.fault(FaultKind::Isolate { node: case.node, clients: false })
+        case.fault(StoreFault::Isolate { node: case.node, clients: false })
     }),
     ("a link is cut", cut_link),
     ("the cluster is split", |case| case.fault_of_kind("partition")),
@@ -21,7 +21,7 @@ pub(super) const STATES: &[Row] = &[
     ("a node is behind slow links", slow_links),
     ("most nodes are away", most_away),
     ("all nodes restart", |case| {
-        case.fault(FaultKind::PowerLoss { nodes: case.plan.node_numbers() })
+        case.fault(StoreFault::PowerLoss { nodes: case.plan.node_numbers() })
     }),
     ("hints have no room", no_room_for_hints),
     ("hints grow old", old_hints),
@@ -29,7 +29,7 @@ pub(super) const STATES: &[Row] = &[
     ("a ring is open", |case| during(case, commands::move_replicas)),
     ("N changes", |case| during(case, commands::resize)),
     ("a node is removed", |case| during(case, commands::remove)),
-    ("a disk is full", |case| case.fault(FaultKind::DiskFull { node: case.node, room_bytes: 0 })),
+    ("a disk is full", |case| case.fault(StoreFault::DiskFull { node: case.node, room_bytes: 0 })),
     ("a disk is slow or fails", bad_disk),
     ("a disk is damaged", damaged),
     ("a disk is old", old_disk),
@@ -43,7 +43,7 @@ pub(super) const STATES: &[Row] = &[
 fn down(case: &mut Case) {
     let node = case.node;
     let what =
-        case.die.pick(&[FaultKind::Crash { node }, FaultKind::PowerLoss { nodes: vec![node] }]);
+        case.die.pick(&[StoreFault::Crash { node }, StoreFault::PowerLoss { nodes: vec![node] }]);
     case.fault(what);
 }
 
@@ -53,28 +53,28 @@ fn suspended(case: &mut Case) {
 
 fn cut_link(case: &mut Case) {
     let to = case.die.sample(&case.others(), 1);
-    case.fault(FaultKind::OneWay { from: vec![case.node], to });
+    case.fault(StoreFault::OneWay { from: vec![case.node], to });
 }
 
 fn one_way(case: &mut Case) {
     let (one, others) = (vec![case.node], case.others());
     let (from, to) = if case.die.chance(50) { (one, others) } else { (others, one) };
-    case.fault(FaultKind::OneWay { from, to });
+    case.fault(StoreFault::OneWay { from, to });
 }
 
 fn slow_links(case: &mut Case) {
     let extra_ms = case.die.magnitude(60, 1_500);
     for from in case.others() {
-        case.fault(FaultKind::SlowLink { from, to: case.node, extra_ms });
+        case.fault(StoreFault::SlowLink { from, to: case.node, extra_ms });
     }
 }
 
 fn most_away(case: &mut Case) {
     let nodes = case.most_owners();
     let what = case.die.pick(&[
-        FaultKind::Partition { side: nodes.clone() },
-        FaultKind::PauseMany { nodes: nodes.clone() },
-        FaultKind::PowerLoss { nodes },
+        StoreFault::Partition { side: nodes.clone() },
+        StoreFault::PauseMany { nodes: nodes.clone() },
+        StoreFault::PowerLoss { nodes },
     ]);
     case.fault(what);
 }
@@ -120,9 +120,9 @@ fn damaged(case: &mut Case) {
 fn old_disk(case: &mut Case) {
     let node = case.one_of(&case.plan.owners());
     let what = case.die.weighted(&[
-        (4, FaultKind::RolledBackDisk { node, restarted: false }),
-        (1, FaultKind::RolledBackDisk { node, restarted: true }),
-        (1, FaultKind::RestoredSnapshot { node }),
+        (4, StoreFault::RolledBackDisk { node, restarted: false }),
+        (1, StoreFault::RolledBackDisk { node, restarted: true }),
+        (1, StoreFault::RestoredSnapshot { node }),
     ]);
     case.fault(what);
 }
@@ -130,7 +130,7 @@ fn old_disk(case: &mut Case) {
 fn most_empty(case: &mut Case) {
     for node in case.most_owners() {
         let for_ms = case.until_ms - case.from_ms + case.die.magnitude(1, 500);
-        case.plan.add_fault(At::Ms(case.from_ms), for_ms, FaultKind::WipedDisk { node });
+        case.plan.add_fault(At::Ms(case.from_ms), for_ms, StoreFault::WipedDisk { node });
     }
 }
 
@@ -142,16 +142,16 @@ fn founded_again(case: &mut Case) {
     case.last_until(from_ms + for_ms + 3_000);
     let count = 1 + case.die.index(owners.len());
     for node in case.die.sample(&owners, count) {
-        let what = FaultKind::RolledBackDisk { node, restarted: false };
+        let what = StoreFault::RolledBackDisk { node, restarted: false };
         case.plan.add_fault(At::Ms(from_ms - 1), for_ms, what);
     }
     for node in case.plan.node_numbers() {
         if owners.contains(&node) {
             let down_ms = case.die.magnitude(1, 500);
-            case.plan.add_fault(At::Ms(from_ms), down_ms, FaultKind::WipedDisk { node });
+            case.plan.add_fault(At::Ms(from_ms), down_ms, StoreFault::WipedDisk { node });
         } else if case.die.chance(70) {
             let down_ms = case.die.within(for_ms / 3, for_ms);
-            case.plan.add_fault(At::Ms(from_ms), down_ms, FaultKind::Crash { node });
+            case.plan.add_fault(At::Ms(from_ms), down_ms, StoreFault::Crash { node });
         }
     }
 }
@@ -159,6 +159,6 @@ fn founded_again(case: &mut Case) {
 fn wrong_clocks(case: &mut Case, nodes: Vec<NodeNo>) {
     let ms = signed(&mut case.die, 10_000, 100_000_000);
     for node in nodes {
-        case.fault(FaultKind::ClockStep { node, ms });
+        case.fault(StoreFault::ClockStep { node, ms });
     }
 }

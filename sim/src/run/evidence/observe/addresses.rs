@@ -17,14 +17,14 @@ use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::calm::has_calm;
 use crate::observed::network::Incident;
-use crate::plan::Scenario;
+use crate::plan::ClusterPlan;
 
 /// From the end of a lookup to the next one: a pause and a tick of 1 s each, by a slow clock.
 const RETRY_NS: u64 = 2_300_000_000;
 /// A node that has served for so long with good DNS has found its peers, and saved their addresses.
 const SETTLED_NS: u64 = 5_000_000_000;
 
-pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
+pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Observed) {
     for (node, waits) in dns_waits(trace, observed) {
         for wait in waits {
             for peer in plan.node_numbers().into_iter().filter(|peer| *peer != node) {
@@ -46,7 +46,7 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
 /// The end of the last time for which a lookup has held a node up, in a run that still goes on and
 /// has had these `effects`.
 pub(crate) fn dns_awaited_until(
-    plan: &Scenario,
+    plan: &ClusterPlan,
     trace: &Trace,
     effects: Vec<Disturbance>,
 ) -> Option<u64> {
@@ -90,12 +90,12 @@ fn needs_dns(observed: &Observed, node: NodeNo, waits: &[Range<u64>], at_ns: u64
 
 /// When the two first saw each other after `start_ns`, if only seed nodes with faults could help.
 fn apart_until(
-    plan: &Scenario,
+    plan: &ClusterPlan,
     observed: &Observed,
     pair: [NodeNo; 2],
     start_ns: u64,
 ) -> Option<u64> {
-    let has_no_names = plan.extras.names.is_some_and(|names| names.advertise_address);
+    let has_no_names = plan.names.is_some_and(|names| names.advertise_address);
     let may_lack = |node: NodeNo, peer: NodeNo| {
         // The address of a proxy is never saved.
         let is_lost = replaced_ns(observed, node, start_ns).is_some()
@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn an_operator_waits_only_for_a_lookup_that_a_node_needs() {
         for (is_wiped, lookup_s, waits) in [(true, 4, true), (true, 6, false), (false, 4, false)] {
-            let plan = Scenario::from_json(include_str!("../../canonical.json")).unwrap();
+            let plan = ClusterPlan::from_json(include_str!("../../canonical.json")).unwrap();
             let config = Config { seed: 1, wall_start_ms: 0, keep_trace: trace::Keep::All };
             starling_world::run(config, async move {
                 machine::start(machine::add("n1", [10, 0, 0, 1]), move || async move {
@@ -184,7 +184,7 @@ mod tests {
 
     #[test]
     fn two_empty_nodes_are_apart_only_while_their_seed_has_a_fault() {
-        let mut plan = Scenario::from_json(include_str!("../../canonical.json")).unwrap();
+        let mut plan = ClusterPlan::from_json(include_str!("../../canonical.json")).unwrap();
         plan.founding = serde_json::from_str(r#"{"seeds":["n3"]}"#).unwrap();
         for (wiped, seed_back_s, is_apart) in [(2, 11, true), (2, 9, false), (1, 11, false)] {
             let mut run = Observed::default();

@@ -9,10 +9,10 @@ use crate::history::{KeyIndex, ValueId};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::data::{Clock, Data, Notes, Spread};
-use crate::plan::Scenario;
+use crate::plan::ClusterPlan;
 use crate::run::WALL_START_MS;
 
-pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
+pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Observed) {
     // Nodes are the first machines that a run adds. The harness is number 0.
     let events = || {
         let all = trace.events().map(|event| (NodeNo(event.process.machine.number()), event));
@@ -28,7 +28,7 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
         has_room_to_salvage: plan.settings.hint_bytes_max.is_none(),
         ..Data::default()
     };
-    let words = Words::new(plan, &observed.history.keys);
+    let words = Words::of(plan, &observed.history.keys);
     let mints = mints(&words, events());
     let values: BTreeMap<u64, Option<ValueId>> = mints
         .iter()

@@ -6,9 +6,9 @@ use crate::events::{match_event, node, world};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::engines::{Entry, Step};
-use crate::plan::Scenario;
+use crate::plan::ClusterPlan;
 
-pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
+pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Observed) {
     // Nodes of an earlier release do not tell what they write.
     if observed.steps.is_empty() {
         return;

@@ -8,13 +8,13 @@ use crate::events::{Words, match_event, node, operator, world};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::operator::{HintWait, Inspection, Suspend};
-use crate::plan::Scenario;
+use crate::plan::ClusterPlan;
 
-pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
-    if plan.extras.inspect_every_ms.is_none() {
+pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Observed) {
+    if plan.inspect_every_ms.is_none() {
         return;
     }
-    let (words, owners) = (Words::new(plan, &[]), plan.owners());
+    let (words, owners) = (Words::of(plan, &[]), plan.owners());
     let found = &mut observed.operator;
     let (mut begun, mut stored) = (None, BTreeMap::new());
     let mut suspended = BTreeMap::new();

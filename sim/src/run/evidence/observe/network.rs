@@ -10,7 +10,7 @@ use crate::history::{Disturbance, Effect, History};
 use crate::machine::{ClientNo, Machine, NodeNo};
 use crate::observed::Observed;
 use crate::observed::network::{Incident, Layout, Network};
-use crate::plan::{Plan, Scenario};
+use crate::plan::ClusterPlan;
 
 /// TCP's first retransmission timeout. It doubles with each further loss.
 const RETRANSMIT_NS: u64 = 200_000_000;
@@ -24,8 +24,8 @@ const RECONNECT_NS: u64 = 3_500_000_000;
 /// The time until a silent connection is given up: a handshake has 5 s, and a ping less.
 const NOTICED_NS: u64 = 5_000_000_000;
 
-pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
-    let words = Words::new(plan, &observed.history.keys);
+pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Observed) {
+    let words = Words::of(plan, &observed.history.keys);
     let layout = layout(plan, &observed.history);
     let network = &mut observed.network;
     let mut starting = BTreeMap::new();
@@ -107,7 +107,7 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
 /// within `silent_ns`, and then connect again.
 fn add_break(
     network: &mut Network,
-    plan: &Plan,
+    plan: &ClusterPlan,
     at: Machine,
     peer: u32,
     at_ns: u64,
@@ -139,7 +139,7 @@ fn add_loss(
 }
 
 /// What an event of `node` reports. No run reaches a default limit, so only lowered limits count.
-fn incidents(plan: &Plan, words: &Words, node: NodeNo, event: &Event) -> Vec<Incident> {
+fn incidents(plan: &ClusterPlan, words: &Words, node: NodeNo, event: &Event) -> Vec<Incident> {
     let limits = &plan.settings;
     match_event!(event.packed(), {
         node::RpcOverloaded if limits.peer_requests_max.is_some() => {
@@ -161,7 +161,7 @@ fn incidents(plan: &Plan, words: &Words, node: NodeNo, event: &Event) -> Vec<Inc
 }
 
 /// The node or client with this number in the world. The observer is the last client.
-fn machine(plan: &Plan, number: u32) -> Option<Machine> {
+fn machine(plan: &ClusterPlan, number: u32) -> Option<Machine> {
     let nodes = plan.nodes.len() as u32;
     if number <= nodes {
         return (number > 0).then_some(Machine::Node(NodeNo(number)));
@@ -170,7 +170,7 @@ fn machine(plan: &Plan, number: u32) -> Option<Machine> {
     (client <= plan.observer()).then_some(Machine::Client(client))
 }
 
-fn layout(plan: &Plan, history: &History) -> Layout {
+fn layout(plan: &ClusterPlan, history: &History) -> Layout {
     // The times of a plan count from the moment when all nodes were ready.
     let first_ms = plan.operations.iter().map(|op| op.at_ms).min().unwrap_or(0);
     let first_ns = history.ops.first().map_or(0, |op| op.start_ns);
@@ -197,33 +197,33 @@ fn layout(plan: &Plan, history: &History) -> Layout {
 
 #[cfg(test)]
 mod tests {
-    use starling_harness::plan::FaultKind;
-
     use super::*;
+    use crate::plan::StoreFault;
     use crate::run::{Keeping, run_version};
 
     #[test]
     fn a_move_excuses_only_a_node_that_had_not_missed_the_old_process() {
         let file = include_str!("../../../../../seeds/node-moves-while-its-peer-is-paused.json");
-        let mut plan = Scenario::from_json(file).unwrap();
-        let bad_links = |plan: &Scenario| -> BTreeSet<(Machine, Machine)> {
+        let mut plan = ClusterPlan::from_json(file).unwrap();
+        let bad_links = |plan: &ClusterPlan| -> BTreeSet<(Machine, Machine)> {
             let evidence = run_version(plan, Keeping::Nothing, None).remains.driven.evidence;
             evidence.disturbances.iter().filter_map(|d| d.fault.broken_link()).collect()
         };
         assert_eq!(bad_links(&plan), [(NodeNo(1).into(), NodeNo(2).into())].into());
-        plan.faults.clear();
-        plan.later[0].for_ms = 15_000;
+        plan.faults.retain(|fault| !fault.what.is_basic());
+        plan.faults[0].for_ms = 15_000;
         assert_eq!(bad_links(&plan), [].into());
     }
 
     #[test]
     fn a_wrong_mtu_excuses_only_the_traffic_that_it_has_dropped() {
         let file = include_str!("../../../../../seeds/may-stop-behind-a-wrong-mtu.json");
-        let mut plan = Scenario::from_json(file).unwrap();
+        let mut plan = ClusterPlan::from_json(file).unwrap();
+        let first = plan.basic_faults().len();
         for (bytes, drops_values, drops_gossip) in
             [(100_000, false, false), (1_400, true, false), (10, true, true)]
         {
-            plan.later[0].what = FaultKind::MtuBlackHole { node: NodeNo(1), bytes };
+            plan.faults[first].what = StoreFault::MtuBlackHole { node: NodeNo(1), bytes };
             let run = run_version(&plan, Keeping::Nothing, None);
             let evidence = &run.remains.driven.evidence;
             let is_excused =
@@ -239,11 +239,12 @@ mod tests {
     #[test]
     fn a_broken_connection_excuses_its_own_link_until_the_reconnect() {
         let file = include_str!("../../../../../seeds/connection-is-dropped-in-silence.json");
-        let mut plan = Scenario::from_json(file).unwrap();
+        let mut plan = ClusterPlan::from_json(file).unwrap();
         let reset = r#"{"connection_reset":{"node":"n1","clients":false,"share_ppm":0}}"#;
-        let reset: FaultKind = serde_json::from_str(reset).unwrap();
-        for (what, expected_ms) in [(plan.later[0].what.clone(), 8_500), (reset, 3_500)] {
-            plan.later[0].what = what;
+        let reset: StoreFault = serde_json::from_str(reset).unwrap();
+        let first = plan.basic_faults().len();
+        for (what, expected_ms) in [(plan.faults[first].what.clone(), 8_500), (reset, 3_500)] {
+            plan.faults[first].what = what;
             let run = run_version(&plan, Keeping::Nothing, None);
             let network = &run.remains.driven.evidence.network;
             let excused_ms = |from: u32, to: u32| {

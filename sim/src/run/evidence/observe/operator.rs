@@ -8,12 +8,12 @@ use crate::events::{match_event, node, operator};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::operator::{MayStop, Placement, Probe, Purpose, Token};
-use crate::plan::Scenario;
+use crate::plan::ClusterPlan;
 use crate::plan::extras::Adjustment;
 
-pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
+pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Observed) {
     let (operator, settings) = (&mut observed.operator, &plan.settings);
-    operator.access = plan.extras.access;
+    operator.access = plan.access;
     operator.replicas = settings.replicas as u8;
     operator.default_need =
         settings.count(settings.read_quorum).max(settings.count(settings.write_quorum)) as u8;
@@ -78,18 +78,18 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
 }
 
 /// A node joins with the weight and zone of its own file.
-fn configured(plan: &Scenario, node: NodeNo) -> Placement {
+fn configured(plan: &ClusterPlan, node: NodeNo) -> Placement {
     Placement { vnodes: plan.settings.vnodes, zone: plan.nodes[node.index()].zone }
 }
 
 /// The storage nodes after all changes of the plan.
-pub(crate) fn wanted_ring(plan: &Scenario) -> BTreeMap<NodeNo, Placement> {
+pub(crate) fn wanted_ring(plan: &ClusterPlan) -> BTreeMap<NodeNo, Placement> {
     let placed = |node: &NodeNo| (*node, configured(plan, *node));
     let mut ring: BTreeMap<_, _> = plan.owners().iter().map(placed).collect();
     for change in &plan.changes {
         ring.retain(|node, _| !change.leaving().any(|leaving| leaving == node));
         ring.extend(change.join.iter().map(placed));
-        for option in plan.extras.options_of(change) {
+        for option in plan.options_of(change) {
             ring.entry(option.node).and_modify(|placement| match option.what {
                 Adjustment::Weight(vnodes) => placement.vnodes = vnodes,
                 Adjustment::Zone(zone) => placement.zone = zone,
@@ -123,7 +123,7 @@ mod tests {
             ("a recovery leaves it in", vec![asked, added, recovered, in_ring], false),
         ] {
             let file = include_str!("../../../../../seeds/operator-lets-a-spare-node-join.json");
-            let plan = Scenario::from_json(file).unwrap();
+            let plan = ClusterPlan::from_json(file).unwrap();
             let config = Config { seed: 1, wall_start_ms: 0, keep_trace: trace::Keep::All };
             let run =
                 starling_world::run(config, async { events.into_iter().for_each(trace::add) });

@@ -12,11 +12,11 @@ use crate::observed::Observed;
 use crate::observed::protocol::{Note, Noted, Probe, Protocol, Record};
 use crate::observed::registers::RegisterStep;
 use crate::observed::witness::Fact;
-use crate::plan::Scenario;
+use crate::plan::ClusterPlan;
 use crate::run::budget;
 
-pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
-    let words = Words::new(plan, &observed.history.keys);
+pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Observed) {
+    let words = Words::of(plan, &observed.history.keys);
     let mut tokens = vec![0; observed.history.keys.len()];
     for (token, keys) in &words.sharing {
         keys.iter().for_each(|key| tokens[key.0 as usize] = *token);
@@ -54,7 +54,7 @@ pub(super) fn read(plan: &Scenario, trace: &Trace, observed: &mut Observed) {
 
 /// The replicas that nodes held from the first ring on, and gave away. A process that starts in
 /// that ring emits no event for what it holds.
-fn first_holders(plan: &Scenario, trace: &Trace) -> Vec<Held> {
+fn first_holders(plan: &ClusterPlan, trace: &Trace) -> Vec<Held> {
     let mut processes = BTreeMap::new();
     let mut first = Vec::new();
     for event in trace.events() {

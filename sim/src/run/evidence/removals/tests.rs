@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::history::RingTaken;
-use crate::plan::Scenario;
+use crate::plan::ClusterPlan;
 use crate::report::Verdict;
 use crate::run::{Keeping, run_version};
 
@@ -98,7 +98,7 @@ fn a_node_that_no_ring_lists_may_not_give_its_data_up() {
 #[test]
 fn the_final_read_is_checked_after_a_forgotten_removal() {
     let text = include_str!("../../../../../seeds/removal-is-forgotten-before-it-is-heard.json");
-    let finished = run_version(&Scenario::from_json(text).unwrap(), Keeping::Nothing, None);
+    let finished = run_version(&ClusterPlan::from_json(text).unwrap(), Keeping::Nothing, None);
     assert_eq!(finished.report.verdict, Verdict::Ok);
     let run = &finished.remains.driven.evidence;
     assert!(run.removals.forgotten_ns.is_some());

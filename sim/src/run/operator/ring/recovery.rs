@@ -15,7 +15,7 @@ use crate::history::{Health, Ring};
 use crate::machine::NodeNo;
 use crate::observed::disaster::RECOVERED;
 use crate::observed::operator::Placement;
-use crate::plan::Scenario;
+use crate::plan::ClusterPlan;
 use crate::run::clients::registers;
 use crate::run::cluster::Cluster;
 use crate::run::cluster::encryption::client;
@@ -98,7 +98,7 @@ async fn common_ring(cluster: &Cluster) -> Result<(u64, Ring), String> {
 /// The next change that leads from the `present` storage nodes to those of the plan. `homes` are
 /// the replicas of any key. Nodes join first and leave last, so that there are always enough.
 fn missing_change(
-    plan: &Scenario,
+    plan: &ClusterPlan,
     present: &BTreeMap<NodeNo, Placement>,
     homes: &[NodeNo],
 ) -> Option<Value> {

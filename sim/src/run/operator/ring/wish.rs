@@ -10,11 +10,11 @@ use super::{ask, post};
 use crate::events;
 use crate::machine::NodeNo;
 use crate::plan::extras::{Adjustment, ChangeOption};
-use crate::plan::{RingChange, Scenario};
+use crate::plan::{ClusterPlan, RingChange};
 use crate::run::cluster::encryption::Caller;
 
 pub(super) struct Wish<'a> {
-    plan: &'a Scenario,
+    plan: &'a ClusterPlan,
     asked: RingChange,
     options: Vec<ChangeOption>,
     /// The nodes that the operator may remove. Any other one may come back.
@@ -27,13 +27,13 @@ pub(super) struct Wish<'a> {
 
 impl<'a> Wish<'a> {
     /// The wish for `change` in a ring that has these `members`.
-    pub(super) fn new(plan: &'a Scenario, change: &'a RingChange, members: &[NodeNo]) -> Self {
+    pub(super) fn new(plan: &'a ClusterPlan, change: &'a RingChange, members: &[NodeNo]) -> Self {
         let mut idle = plan.idle_spares();
         idle.retain(|node| !members.contains(node));
         Self {
             plan,
             asked: change.clone(),
-            options: plan.extras.options_of(change),
+            options: plan.options_of(change),
             gone: &change.remove,
             idle,
             added: Vec::new(),
@@ -152,8 +152,8 @@ mod tests {
     const JOIN: &[u8] = br#"{"detail":"no node is free","remedy":{"action":"join"}}"#;
 
     /// Five storage nodes in the first datacenter, and a spare in each of these `datacenters`.
-    fn with_spares(datacenters: &[u32]) -> Scenario {
-        let mut plan = Scenario::from(crate::plan::draw(1));
+    fn with_spares(datacenters: &[u32]) -> ClusterPlan {
+        let mut plan = ClusterPlan::draw_basic(1);
         let owner = NodePlan { zone: 1, datacenter: 1, drift_ppm: 0, proxy: false, spare: false };
         plan.nodes = vec![owner.clone(); 5];
         for datacenter in datacenters {
@@ -161,7 +161,7 @@ mod tests {
         }
         plan.changes.clear();
         plan.faults.clear();
-        plan.extras.change_options.clear();
+        plan.change_options.clear();
         plan
     }
 
