@@ -107,6 +107,9 @@ impl Subject for Sim {
         if self.shares_start() {
             run::shared_start::learn(self, &plan(), limit);
         }
+        if self.script.is_some() {
+            run::repetition::learn(self, &plan(), limit);
+        }
     }
 
     fn exploring(&self) -> Option<&dyn crate::subject::Exploring<Script>> {

@@ -1,4 +1,4 @@
-//! `explore` on scripts that return at their first error.
+//! Sweeps and `explore` on scripts that return at their first error.
 
 use std::process::Command;
 use std::time::Duration;
@@ -18,6 +18,7 @@ async fn serve(server: Server) -> ScriptResult {
     if is_set("FORGETS") {
         fs::remove_file(&count).await.ok();
     }
+    let step = u8::from(!(is_set("STICKS") && fs::try_exists(&count).await?));
     let listener = TcpListener::bind("0.0.0.0:80").await?;
     loop {
         let (mut stream, _) = listener.accept().await?;
@@ -28,7 +29,7 @@ async fn serve(server: Server) -> ScriptResult {
         if is_locked && is_set("REFUSES") {
             stream.write_u8(0).await.ok();
         } else if !(is_locked && is_set("CLOSES")) {
-            let next = fs::read(&count).await.map_or(1, |bytes| bytes[0] + 1);
+            let next = fs::read(&count).await.map_or(1, |bytes| bytes[0] + step);
             fs::write(&lock, [next]).await?;
             fs::rename(&lock, &count).await?;
             stream.write_u8(next).await.ok();
@@ -58,9 +59,19 @@ fn counts(sim: &mut Sim) {
     });
 }
 
+/// Whether `command` passes on `counts`, and its output.
+fn run(command: &str, variables: &str) -> (bool, String) {
+    let folder = tempfile::tempdir().unwrap();
+    let mut test = Command::new(std::env::current_exe().unwrap());
+    test.args(["--exact", "script_verdicts::counts", "--nocapture"]).current_dir(&folder);
+    test.envs(variables.split_whitespace().map(|name| (name, "1")));
+    let output = test.env("STARLING_SIM", command).output().unwrap();
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    (output.status.success(), text)
+}
+
 #[test]
 fn an_error_needs_evidence_and_the_system_must_serve_after_it() {
-    let folder = tempfile::tempdir().unwrap();
     for (variables, passes, words) in [
         ("", true, "script:disturbed"),
         ("EMPTY", true, "it needs an empty system"),
@@ -69,12 +80,24 @@ fn an_error_needs_evidence_and_the_system_must_serve_after_it() {
         ("REFUSES", false, "locked"),
         ("FORGETS", false, "the count is lost"),
     ] {
-        let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["--exact", "script_verdicts::counts", "--nocapture"]).current_dir(&folder);
-        command.envs(variables.split_whitespace().map(|name| (name, "1")));
-        let output = command.env("STARLING_SIM", "explore").output().unwrap();
-        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        assert!(output.status.success() == passes && text.contains(words), "{variables}: {text}");
+        let (has_passed, text) = run("explore", variables);
+        assert!(has_passed == passes && text.contains(words), "{variables}: {text}");
         assert!(!text.contains("without faults fails"), "{variables}: {text}");
+    }
+}
+
+#[test]
+fn a_sweep_exempts_no_more_than_explore() {
+    for (variables, passes, words) in [
+        ("", true, "disturbed"),
+        ("EMPTY", true, "needs-empty-system"),
+        // Each request of the second run gets a response, but a wrong one.
+        ("STICKS", false, "the script runs again, but it returns an error"),
+        // The crash comes between the requests, so neither of them has met a fault.
+        ("FORGETS", false, "[script] it fails on"),
+    ] {
+        let (has_passed, text) = run("sweep --seeds 1..101 --keep-going -v", variables);
+        assert!(has_passed == passes && text.contains(words), "{variables}: {text}");
+        assert_eq!(text.contains("needs-empty-system"), variables == "EMPTY", "{text}");
     }
 }

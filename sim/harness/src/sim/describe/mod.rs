@@ -82,6 +82,9 @@ pub struct Sim {
     pub(super) detector: Option<crate::run::decode::Detector>,
     #[cfg(madsim)]
     pub(super) starts: start::Known,
+    /// Whether the script passes on the data of its last run, once that has been tried.
+    #[cfg(madsim)]
+    pub(super) script_repeats: std::sync::OnceLock<bool>,
 }
 
 impl Default for Sim {
@@ -115,6 +118,8 @@ impl Default for Sim {
             detector: None,
             #[cfg(madsim)]
             starts: start::Known::default(),
+            #[cfg(madsim)]
+            script_repeats: std::sync::OnceLock::new(),
         }
     }
 }

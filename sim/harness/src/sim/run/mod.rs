@@ -5,6 +5,7 @@ pub(crate) mod orchestrator;
 mod phases;
 mod probes;
 mod relay;
+pub(crate) mod repetition;
 mod script_runs;
 mod servers;
 pub(crate) mod shared_start;
@@ -54,6 +55,8 @@ struct Shared {
     jobs: Vec<Job>,
     script: Option<AnyScript>,
     script_limit: Duration,
+    /// After an exempt error, the script must pass as a whole.
+    script_repeats: bool,
     /// Set when the script has ended. The error says what has not happened in time.
     script_end: SetOnce<Attempted>,
     settle: Duration,
@@ -87,8 +90,10 @@ pub(super) fn run(
     keeping: Keeping,
     branch: Option<(Option<u64>, NextPlan)>,
 ) -> Checked {
+    let script_repeats = repetition::is_required(sim, plan);
     note_length(plan, sim.usual_ms());
-    let shared = Arc::new(Shared::new(sim, plan, shared_start::of(sim, plan)));
+    let start = shared_start::of(sim, plan);
+    let shared = Arc::new(Shared { script_repeats, ..Shared::new(sim, plan, start) });
     let branch = branch.map(|(at_ms, next)| {
         let (shared, usual_ms) = (Arc::clone(&shared), sim.usual_ms());
         let read = move || {
@@ -179,6 +184,7 @@ impl Shared {
             jobs: sim.jobs.clone(),
             script: sim.script.clone(),
             script_limit: sim.script_limit(),
+            script_repeats: false,
             script_end: SetOnce::new(),
             settle: sim.settle,
             find_mistake: sim.find_mistake,

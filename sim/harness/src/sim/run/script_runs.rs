@@ -4,8 +4,8 @@
 //! before it. In a plan with `testing`, the script's own requests must also show that, and the
 //! script runs again after the faults. A panic or a missed deadline is never exempt.
 //!
-//! Many scripts need an empty system. So the second run must pass only if the plan says that the
-//! script `repeats`, which a run without faults verifies. Otherwise it must get one response.
+//! Many scripts need an empty system, which a run without faults [finds out](super::repetition).
+//! The second run of such a script only has to get one response, and is counted as exempt.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -62,14 +62,17 @@ impl Staged {
 
     /// After the faults, shows that the system serves. The error says why it does not.
     pub(super) async fn check_recovery(self) -> Attempted {
-        let repeats = self.shared.plan().testing.is_some_and(|testing| testing.repeats);
-        let relay = self.shared.relay();
-        if repeats && relay.fault_ns().is_none() {
+        let (repeats, relay) = (self.shared.script_repeats, self.shared.relay());
+        if repeats && self.shared.plan().trial && relay.fault_ns().is_none() {
             return self.verify_repetition().await;
-        }
-        // The relay could not keep a datagram from a script that expects an empty system.
-        if lock(&self.shared.findings).result.doubt.is_none() || !repeats && relay.has_datagrams() {
+        } else if lock(&self.shared.findings).result.doubt.is_none() {
             return Ok(());
+        } else if !repeats {
+            exempt("needs-empty-system");
+            // The relay could not keep a datagram from such a script.
+            if relay.has_datagrams() {
+                return Ok(());
+            }
         }
         let mut backoff = Backoff::within(self.shared.ready_within);
         loop {
