@@ -49,8 +49,7 @@ pub(crate) fn expect(report: &Report) -> Expect {
 fn outline(report: &Report) -> String {
     let mut names = BTreeSet::new();
     for (at, finding) in report.findings().iter().enumerate() {
-        let line = finding.text.lines().next().unwrap_or_default();
-        names.extend(finding.label().or_else(|| (at == 0).then(|| first_words(line))));
+        names.extend(finding.label().or_else(|| (at == 0).then(|| first_words(finding))));
     }
     format!("{}{SEPARATOR}{}", report.verdict.name(), Vec::from_iter(names).join(", "))
 }
@@ -88,9 +87,10 @@ fn has_same_error(lead: &Finding, one: &str, other: &str) -> bool {
     pattern(one) == pattern(other) && with(one) == with(other)
 }
 
-/// The start of `line` without names, counts, times and line numbers.
-fn first_words(line: &str) -> String {
-    let clause = if line.starts_with("panic") { None } else { line.split_once(SEPARATOR) };
+/// The start of its text without names, counts, times and line numbers.
+fn first_words(finding: &Finding) -> String {
+    let line = finding.text.lines().next().unwrap_or_default();
+    let clause = line.split_once(SEPARATOR).filter(|_| finding.location.is_none());
     let words = clause.map_or(line, |(clause, _)| clause).split([' ', ':', ',']);
     let words = words.filter(|word| !word.is_empty() && !word.contains(char::is_numeric));
     words.take(WORDS_MAX).collect::<Vec<_>>().join(" ")

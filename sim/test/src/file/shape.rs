@@ -28,7 +28,7 @@ impl Shape {
     pub(super) fn check(self, name: &str, node: &Node, problems: &mut Vec<Problem>) {
         if !self.fits(node) {
             let advice = text::suspicion(node.text()).map(|advice| format!(": {advice}"));
-            let quotes = (node.is_map() && self.words().contains("a text"))
+            let quotes = (node.is_map() && self.takes_text())
                 .then(|| ". A text with `: ` or braces needs quotes".to_owned());
             let advice = advice.or(quotes).unwrap_or_default();
             return problems.push(node.problem(format!("{name} must be {}{advice}", self.words())));
@@ -94,6 +94,14 @@ impl Shape {
             Self::List(_) => node.is_list(),
             Self::Named(_) | Self::Keys(_) => node.is_map(),
             Self::Either(all) => all.iter().any(|one| one.fits(node)),
+        }
+    }
+
+    fn takes_text(self) -> bool {
+        match self {
+            Self::Text => true,
+            Self::Either(all) => all.iter().any(|one| one.takes_text()),
+            Self::Word(_) | Self::List(_) | Self::Named(_) | Self::Keys(_) => false,
         }
     }
 

@@ -263,7 +263,7 @@ impl FileBody {
                 fate.count(lengths_survive);
             }
             if let (Change::Cut(len) | Change::Grow(len), false) = (&op.change, lengths_survive) {
-                self.ledger.add(op.at_ns, Unsynced::Undone(format!("the new length, {len} bytes")));
+                self.ledger.add(op.at_ns, Unsynced::Length(*len));
             }
             match op.change {
                 Change::Cut(len) if lengths_survive => self.durable.truncate(len),

@@ -54,8 +54,14 @@ pub enum Unsynced {
     Lost(Range<usize>),
     /// These bytes of a write have reached the device.
     Kept(Range<usize>),
-    /// This change of a length or a name is lost.
-    Undone(String),
+    /// The change to this length is lost.
+    Length(usize),
+    /// The creation of this name is lost.
+    Creation(String),
+    /// The removal of this name is lost.
+    Removal(String),
+    /// The rename of the first name to the second is lost.
+    Rename(String, String),
 }
 
 impl fmt::Display for Unsynced {
@@ -67,7 +73,10 @@ impl fmt::Display for Unsynced {
             Self::Kept(bytes) => {
                 write!(f, "kept   {} bytes at offset {}", bytes.len(), bytes.start)
             }
-            Self::Undone(change) => write!(f, "lost   {change}"),
+            Self::Length(len) => write!(f, "lost   the new length, {len} bytes"),
+            Self::Creation(name) => write!(f, "lost   the creation of {name}"),
+            Self::Removal(name) => write!(f, "lost   the removal of {name}"),
+            Self::Rename(from, to) => write!(f, "lost   the rename of {from} to {to}"),
         }
     }
 }
@@ -117,19 +126,17 @@ impl Disk {
         for Entry { at_ns, change, inode, .. } in
             names.iter().filter(|one| !temporary.contains(&one.inode)).take(CHANGES_MAX)
         {
-            let (dir, words) = match change {
-                NameChange::Create(at) => (at.dir, format!("the creation of {}", at.name)),
-                NameChange::Remove(at) => (at.dir, format!("the removal of {}", at.name)),
+            let (dir, lost) = match change {
+                NameChange::Create(at) => (at.dir, Unsynced::Creation(at.name.to_string())),
+                NameChange::Remove(at) => (at.dir, Unsynced::Removal(at.name.to_string())),
                 NameChange::Rename(from, to) => {
-                    (to.dir, format!("the rename of {} to {}", from.name, to.name))
+                    (to.dir, Unsynced::Rename(from.name.to_string(), to.name.to_string()))
                 }
             };
             // A file that was synced under its new name loses all of that with the name.
             let is_used = !matches!(change, NameChange::Remove(_))
                 && self.inode(*inode).synced_ns > Some(*at_ns);
-            all.entry(if is_used { *inode } else { dir })
-                .or_default()
-                .push((*at_ns, Unsynced::Undone(words)));
+            all.entry(if is_used { *inode } else { dir }).or_default().push((*at_ns, lost));
         }
         let damaged = |(id, changes)| Damaged {
             path: self.last_path(id) + if self.inode(id).is_dir() { "/" } else { "" },
@@ -196,7 +203,7 @@ mod tests {
             panic!()
         };
         assert_eq!((&**path, *synced_ns), ("/1.wal", Some(5)));
-        let rename = Unsynced::Undone("the rename of 1.tmp to 1.wal".to_owned());
+        let rename = Unsynced::Rename("1.tmp".to_owned(), "1.wal".to_owned());
         assert_eq!(changes, &[(5, Unsynced::Lost(7..2_007)), (0, rename)]);
     }
 

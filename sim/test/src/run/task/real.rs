@@ -74,7 +74,7 @@ fn strace(
         caveats
             .push("this is uncertain: the file has a random name, and a real run opens more files");
     }
-    if call.is_of_child && what.starts_with("signal") {
+    if call.is_of_child && matches!(fault, FaultKind::Crash { .. } | FaultKind::Signal { .. }) {
         caveats.push("strace signals only the process that makes the call, and its parent goes on");
     } else if matches!(fault, FaultKind::FailingFsync { .. }) {
         caveats.push("strace only returns the error. A disk that fails a sync also loses the data");

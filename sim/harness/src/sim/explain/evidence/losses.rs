@@ -40,9 +40,13 @@ pub(super) fn blamed(trail: &Trail<'_>) -> Vec<Excerpt> {
         let folder = &path[..=path.rfind('/').unwrap_or(0)];
         let own = loss.files.iter().filter(|file| [*path, folder].contains(&file.path.as_str()));
         let name = &path[folder.len()..];
-        let has_value = |file: &Damaged, change: &Unsynced| {
-            matches!(change, Unsynced::Lost(bytes) if bytes.contains(offset))
-                || matches!(change, Unsynced::Undone(words) if file.path == *path || words.contains(name))
+        let has_value = |file: &Damaged, change: &Unsynced| match change {
+            Unsynced::Lost(bytes) => bytes.contains(offset),
+            Unsynced::Kept(_) => false,
+            _ if file.path == *path => true,
+            Unsynced::Creation(own) | Unsynced::Removal(own) => own == name,
+            Unsynced::Rename(from, to) => from == name || to == name,
+            Unsynced::Length(_) | _ => false,
         };
         let (mut changes, mut synced_ns) = (Vec::new(), None);
         for file in own {
@@ -151,7 +155,7 @@ fn history(
 ) -> Vec<String> {
     let (kept, mut lost): (Vec<_>, Vec<_>) =
         changes.into_iter().partition(|(_, change)| matches!(change, Unsynced::Kept(_)));
-    lost.sort_by_key(|(_, change)| !matches!(change, Unsynced::Undone(_)));
+    lost.sort_by_key(|(_, change)| matches!(change, Unsynced::Lost(_) | Unsynced::Kept(_)));
     let others = lost.drain(lost.len().min(CHANGES_MAX)..).count();
     // A later write that is kept shows that the device has changed the order.
     // Headers are at the start of files.
