@@ -6,6 +6,7 @@
 
 pub(crate) mod mutants;
 pub(crate) mod plan;
+mod record;
 pub(crate) mod sweep;
 
 #[deprecated = "use `measure::detectors`"]

@@ -146,6 +146,18 @@ pub struct History {
     pub ops: Vec<Operation>,
 }
 
+impl History {
+    /// The name of `key`, or `?` if there is no such key.
+    pub(crate) fn key_name(&self, key: KeyIndex) -> &str {
+        self.keys.get(key.0 as usize).map_or("?", |info| &info.name)
+    }
+
+    /// The key with this name.
+    pub(crate) fn key_called(&self, name: &str) -> Option<KeyIndex> {
+        self.keys.iter().position(|info| info.name == name).map(|place| KeyIndex(place as u32))
+    }
+}
+
 /// A key and its replicas.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct KeyInfo {

@@ -36,7 +36,7 @@ pub(crate) struct Wait {
     /// The time that the manual gives it.
     pub(crate) bound_ns: u64,
     /// When it was last seen undone, and what was missing then.
-    pub(crate) undone: Option<(u64, String)>,
+    pub(crate) undone: Option<(u64, starling_harness::report::Finding)>,
     /// What the harness saw that rules it out, as the name of an exemption.
     pub(crate) obstacle: Option<&'static str>,
 }

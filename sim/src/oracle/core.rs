@@ -65,7 +65,9 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
         }
         if let Some(wrong) = late.or_else(|| unhinted(evidence, core, wait)) {
             let explanation = format!("{wrong}. {}", circumstances(core));
-            found.report_at(check, at_ns, explanation);
+            let key = wait.undone.as_ref().and_then(|(_, missing)| missing.key.as_ref());
+            let key = key.and_then(|name| evidence.history.key_called(name));
+            found.report_at(check, at_ns, explanation).about(key);
         } else if at_ns > wait.from_ns + wait.bound_ns {
             found.count_late(check);
         }

@@ -93,9 +93,9 @@ impl Case<'_> {
              expired after that, and is not held.",
             last.holder,
             last.owner,
-            self.name(last.key),
+            self.evidence.history.key_name(last.key),
             seconds(last.at_ns),
-        ));
+        )).about(last.key);
     }
 
     /// Applies rule 3: the oldest part of what expired was old enough.
@@ -104,7 +104,7 @@ impl Case<'_> {
             return;
         };
         let mut since: Option<u64> = None;
-        let shared = self.name(steps[last].key).contains('{');
+        let shared = self.evidence.history.key_name(steps[last].key).contains('{');
         for step in &steps[..=last] {
             if let (HintChange::Expired, Some(since_ns)) = (step.what, since) {
                 self.judge_expiry(since_ns, step, found);
@@ -162,12 +162,12 @@ impl Case<'_> {
                 "{} dropped a hint for {} of key {} at {} for its age of {}; it may become {} old.",
                 step.holder,
                 step.owner,
-                self.name(step.key),
+                self.evidence.history.key_name(step.key),
                 seconds(step.at_ns),
                 seconds(aged_ns),
                 seconds(self.hints.age_ns),
             ),
-        );
+        ).about(step.key);
     }
 
     /// Says which fault may have kept the hint out of the holder's log, or taken it from there.
@@ -187,10 +187,6 @@ impl Case<'_> {
             (is_retired || later.any(|d| losses.contains(&d.fault)), "disk-lost-data"),
             (may_be_unsynced(self.evidence, holder, (at_ns, at_ns)), "not-synced"),
         ])
-    }
-
-    fn name(&self, key: KeyIndex) -> &str {
-        self.evidence.history.keys.get(key.0 as usize).map_or("?", |info| &info.name)
     }
 }
 

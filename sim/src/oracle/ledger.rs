@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 
 use super::Violation;
+use crate::history::KeyIndex;
 
 /// One check of an invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,9 +71,10 @@ pub(crate) struct Ledger {
     pub(crate) late: BTreeMap<Check, u64>,
 }
 
-impl Violation {
-    const fn in_words(check: Check, explanation: String) -> Self {
-        Self { point: check.point, key: None, ops: Vec::new(), explanation, story: Vec::new() }
+impl Found {
+    /// Names the key that it is about, so that its page follows that key.
+    pub(crate) fn about(&mut self, key: impl Into<Option<KeyIndex>>) {
+        self.violation.key = key.into();
     }
 }
 
@@ -101,14 +103,22 @@ impl Ledger {
     }
 
     /// Reports a violation that concerns no operation, and has shown at this time.
-    pub(crate) fn report_at(&mut self, check: Check, at_ns: u64, explanation: String) {
-        let violation = Violation::in_words(check, explanation);
-        self.violations.push(Found { check, violation, at_ns: Some(at_ns) });
+    pub(crate) fn report_at(
+        &mut self,
+        check: Check,
+        at_ns: u64,
+        explanation: String,
+    ) -> &mut Found {
+        let found = self.report_words(check, explanation);
+        found.at_ns = Some(at_ns);
+        found
     }
 
     /// The same for one that shows only when the run has ended.
-    pub(crate) fn report_words(&mut self, check: Check, explanation: String) {
-        self.report(check, Violation::in_words(check, explanation));
+    pub(crate) fn report_words(&mut self, check: Check, explanation: String) -> &mut Found {
+        let (point, ops, story) = (check.point, Vec::new(), Vec::new());
+        self.report(check, Violation { point, key: None, ops, explanation, story });
+        self.violations.last_mut().expect("one has just been added")
     }
 
     /// The number of cases of the check `name` with this exemption; `None`: the checked ones.

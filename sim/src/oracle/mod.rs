@@ -39,7 +39,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::history::{Evidence, KeyIndex, OpId, Operation};
+use starling_harness::report::Finding;
+
+use crate::history::{Evidence, History, KeyIndex, OpId, Operation};
 use crate::observed::Observed;
 
 mod access;
@@ -102,6 +104,12 @@ pub fn promise(point: u8) -> &'static str {
     PROMISES[usize::from(point) - 1]
 }
 
+/// The number of the invariant with this name, and what it promises.
+pub(crate) fn promise_of(invariant: &str) -> Option<(u8, String)> {
+    let place = names().position(|name| name == invariant)?;
+    Some((place as u8 + 1, PROMISES[place].to_owned()))
+}
+
 /// The name of the invariant `point`.
 pub(crate) fn name(point: u8) -> &'static str {
     names().nth(usize::from(point).wrapping_sub(1)).unwrap_or("unknown")
@@ -125,6 +133,19 @@ pub struct Violation {
     pub explanation: String,
     /// The part of the key's history that a reader needs, one operation a line.
     pub story: Vec<String>,
+}
+
+impl Violation {
+    /// Gives `finding` the key, the requests and the proof.
+    pub(crate) fn add_details(&self, history: &History, finding: &mut Finding) {
+        finding.key = self.key.map(|key| history.key_name(key).to_owned());
+        finding.proof.clone_from(&self.story);
+        for op in self.ops.iter().filter_map(|id| history.ops.get(id.0 as usize)) {
+            finding.requests.push(op.id.0);
+            finding.clients.push(op.client);
+            finding.at_ns = finding.at_ns.max(Some(op.end_ns));
+        }
+    }
 }
 
 /// The most violations of one point that are reported: one bug breaks the same promise many times.

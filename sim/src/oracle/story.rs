@@ -49,8 +49,7 @@ impl<'a> Story<'a> {
         explanation: String,
     ) -> Violation {
         let story = self.tell(key, &ops);
-        let name = self.evidence.history.keys.get(key.0 as usize).map_or("?", |k| &k.name);
-        let explanation = format!("key {name}: {explanation}");
+        let explanation = format!("key {}: {explanation}", self.evidence.history.key_name(key));
         Violation { point, key: Some(key), ops, explanation, story }
     }
 

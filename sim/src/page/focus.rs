@@ -1,4 +1,4 @@
-//! What a page is about: the broken promise, the key, and the writes whose life explains it.
+//! What a page is about: its title, its key, and the writes whose life explains the failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,26 +6,20 @@ use starling_harness::page::split;
 use starling_harness::report::Finding;
 
 use crate::history::{KeyIndex, Kind, OpId, Operation, Outcome};
-use crate::oracle::{Violation, promise};
-use crate::report::Verdict;
 
 use super::Event;
 use super::copies::last_held;
 use super::names::{Names, Write, dots, list};
-use super::record::check_of;
 
 /// The most writes that a page follows.
 const WRITES_MAX: usize = 4;
 
+/// The checks whose first request is a write that was lost.
+const LOSSES: [&str; 2] = ["lost-write", "durability"];
+
 /// What a page is about.
 #[derive(Debug, Default)]
 pub(super) struct Focus {
-    /// The verdict in one sentence.
-    pub(super) sentence: String,
-    /// The rest of the finding.
-    pub(super) details: Vec<String>,
-    /// The point of the oracle and what it promises; `None`: no promise was judged.
-    pub(super) point: Option<(u8, &'static str)>,
     /// The key; `None`: the failure concerns none.
     pub(super) key: Option<KeyIndex>,
     /// The key's token and the key's own word, as in events.
@@ -42,18 +36,8 @@ pub(super) struct Focus {
 }
 
 impl Focus {
-    pub(super) fn new(names: &Names<'_>, findings: &[Finding]) -> Self {
-        let record = names.record;
-        let mut focus = match (record.leading_complaint(findings), record.lead_among(findings)) {
-            (Some(complaint), _) => Self::of_text(names, complaint),
-            (None, Some(violation)) => {
-                Self::of_violation(names, violation, &check_of(findings, violation))
-            }
-            (None, None) if record.report.verdict == Verdict::Ok => {
-                Self { sentence: "No invariant was violated.".to_owned(), ..Self::default() }
-            }
-            (None, None) => Self::of_text(names, &record.report.explanation),
-        };
+    pub(super) fn new(names: &Names<'_>, lead: Option<&Finding>) -> Self {
+        let mut focus = lead.map(|lead| Self::of(names, lead)).unwrap_or_default();
         let words = &names.words;
         if let Some(key) = focus.key {
             let token = words.sharing.iter().find(|(_, keys)| keys.contains(&key));
@@ -80,51 +64,22 @@ impl Focus {
         [self.token, self.word].contains(&Some(event.a))
     }
 
-    /// A page about a sentence of the harness. The sentence may name a key.
-    fn of_text(names: &Names<'_>, text: &str) -> Self {
-        let (sentence, rest) = split(text);
-        Self { sentence, details: rest, key: named(names, text), ..Self::default() }
-    }
-
-    fn of_violation(names: &Names<'_>, violation: &Violation, check: &str) -> Self {
-        let prefix = violation.key.map(|key| format!("key {}: ", names.key(key)));
-        let text = prefix
-            .as_deref()
-            .and_then(|prefix| violation.explanation.strip_prefix(prefix))
-            .unwrap_or(&violation.explanation);
-        let (mut sentence, mut details) = split(text);
-        if let Some(key) = violation.key {
-            let mut letters = sentence.chars();
-            let initial: String = letters.next().into_iter().flat_map(char::to_lowercase).collect();
-            sentence = format!("Key {}: {initial}{}", names.key(key), letters.as_str());
-        }
-        let ops: BTreeSet<OpId> = violation.ops.iter().copied().collect();
+    fn of(names: &Names<'_>, lead: &Finding) -> Self {
         let mut focus = Self {
-            point: Some((violation.point, promise(violation.point))),
-            key: violation.key.or_else(|| named(names, &violation.explanation)),
-            ops,
-            is_lost: matches!(check, "lost-write" | "durability"),
+            key: key_of(names, lead),
+            ops: lead.requests.iter().copied().map(OpId).collect(),
             ..Self::default()
         };
-        if let Some(short) = short(names, violation, check) {
-            sentence = short;
-            details = vec![violation.explanation.clone()];
-        }
-        if check == "convergence" {
-            // The bytes of the copies say little. What they hold says more.
-            if let Some(ends) = ends(names, violation.key) {
-                let key = violation.key.map_or("?", |key| names.key(key));
-                sentence = format!("The home replicas of key {key} never became equal.");
-                details = vec![ends];
-            }
-        } else if check == "resurrection" {
-            let both = sent(names, violation, 2);
+        let check = lead.label().unwrap_or_default();
+        focus.is_lost = LOSSES.contains(&check.as_str());
+        if check == "resurrection" {
+            let both = sent(names, lead, 2);
             focus.replacing = both.get(1).cloned().unwrap_or_default();
             focus.dots = both.into_iter().flatten().collect();
-        } else {
-            focus.dots = sent(names, violation, 1).into_iter().flatten().collect();
+        } else if check != "convergence" {
+            focus.dots = sent(names, lead, 1).into_iter().flatten().collect();
         }
-        Self { sentence, details, ..focus }
+        focus
     }
 
     /// The writes that some home replicas hold in the end and others do not.
@@ -150,43 +105,58 @@ impl Focus {
     }
 }
 
-/// The first key that a sentence names.
-fn named(names: &Names<'_>, text: &str) -> Option<KeyIndex> {
-    let mut words = text.split(|c: char| c.is_whitespace() || c == ',');
-    let keys = &names.record.evidence.history.keys;
-    let place = words.find_map(|word| keys.iter().position(|info| info.name == word));
-    place.map(|place| KeyIndex(place as u32))
+/// The verdict in one sentence, and the rest of the finding.
+pub(super) fn headline(names: &Names<'_>, lead: &Finding) -> (String, Vec<String>) {
+    match short(names, lead) {
+        Some((sentence, details)) => (sentence, vec![details]),
+        None if lead.invariant.is_some() => split(&lead.text),
+        None => split(&lead.to_string()),
+    }
 }
 
-/// The sentence for the findings whose explanation begins with a long one.
-fn short(names: &Names<'_>, violation: &Violation, check: &str) -> Option<String> {
-    let ops = &names.record.evidence.history.ops;
+/// The same for the checks whose text begins with a long sentence.
+fn short(names: &Names<'_>, lead: &Finding) -> Option<(String, String)> {
     let write = |place: usize| {
-        let op = ops.get(violation.ops.get(place)?.0 as usize)?;
+        let op = proofs(names, lead).nth(place)?;
         match op.kind {
             Kind::Put { value } => Some(format!("write {value}")),
             Kind::Delete => Some(format!("delete {}", op.id)),
             Kind::Get => None,
         }
     };
-    let key = names.key(violation.key?);
-    match check {
-        "lost-write" | "durability" => {
-            Some(format!("The acked {} of key {key} was lost.", write(0)?))
+    let (key, text) = (lead.key.as_ref()?, lead.text.clone());
+    Some(match lead.label()?.as_str() {
+        check if LOSSES.contains(&check) => {
+            (format!("The acked {} of key {key} was lost.", write(0)?), text)
         }
         "resurrection" => {
             let (dead, killer) = (write(1)?, write(2)?);
-            Some(format!("In key {key}, the {dead} came back after the {killer} had replaced it."))
+            let sentence =
+                format!("In key {key}, the {dead} came back after the {killer} had replaced it.");
+            (sentence, text)
         }
-        _ => None,
-    }
+        "convergence" => {
+            // The bytes of the copies say little. What they hold says more.
+            let ends = ends(names, key_of(names, lead))?;
+            (format!("The home replicas of key {key} never became equal."), ends)
+        }
+        _ => return None,
+    })
+}
+
+fn key_of(names: &Names<'_>, lead: &Finding) -> Option<KeyIndex> {
+    names.record.evidence.history.key_called(lead.key.as_ref()?)
+}
+
+/// The requests that prove the violation.
+fn proofs<'a>(names: &Names<'a>, lead: &'a Finding) -> impl Iterator<Item = &'a Operation> {
+    let ops = &names.record.evidence.history.ops;
+    lead.requests.iter().filter_map(|id| ops.get(*id as usize))
 }
 
 /// The dots of the first `count` writes that the violation's requests sent. If they sent none: of
 /// the first write that they showed.
-fn sent(names: &Names<'_>, violation: &Violation, count: usize) -> Vec<BTreeSet<u64>> {
-    let ops = &names.record.evidence.history.ops;
-    let proofs = || violation.ops.iter().filter_map(|id| ops.get(id.0 as usize));
+fn sent(names: &Names<'_>, lead: &Finding, count: usize) -> Vec<BTreeSet<u64>> {
     let dots = |is_it: &dyn Fn(&Write) -> bool| -> BTreeSet<u64> {
         let found = names.writes().filter(|(_, write)| is_it(write)).map(|(dot, _)| dot);
         found.take(WRITES_MAX).collect()
@@ -196,11 +166,11 @@ fn sent(names: &Names<'_>, violation: &Violation, count: usize) -> Vec<BTreeSet<
         Kind::Delete => Some(dots(&|write| write.op == Some(op.id))),
         Kind::Get => None,
     };
-    let sent: Vec<_> = proofs().filter_map(of_request).take(count).collect();
+    let sent: Vec<_> = proofs(names, lead).filter_map(of_request).take(count).collect();
     if !sent.is_empty() {
         return sent;
     }
-    let shown = proofs().find_map(|op| match &op.outcome {
+    let shown = proofs(names, lead).find_map(|op| match &op.outcome {
         Outcome::Got(got) => got.values.first().copied(),
         Outcome::Acked { .. }
         | Outcome::NextPage

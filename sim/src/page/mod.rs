@@ -26,7 +26,7 @@ use starling_harness::page::{Page, Request, Story, Told, step};
 use starling_harness::report::Report;
 
 use crate::events::{self, node};
-use crate::oracle::{answer, request};
+use crate::oracle::{self, answer, request};
 use crate::plan::{ClusterPlan, Plan};
 
 pub use needed::fault as fault_in_words;
@@ -105,7 +105,7 @@ impl<'a> Explanation<'a> {
 }
 
 fn released_story(plan: &Plan, record: &Record) -> Story {
-    story(&plan.whole(), record.report.clone().into(), record)
+    story(&plan.whole(), record.typed_report(), record)
 }
 
 /// The run of `plan` that left `report` and `record`, in words.
@@ -113,27 +113,28 @@ pub(crate) fn story(plan: &ClusterPlan, report: Report, record: &Record) -> Stor
     let mut with_outages = plan.clone();
     with_outages.faults.extend(plan.outage_faults());
     let names = &Names::new(&with_outages, record);
-    let findings = &report.findings().to_vec();
-    let (focus, lead) = (&Focus::new(names, findings), record.lead_among(findings));
+    let findings = report.findings().to_vec();
+    let focus = &Focus::new(names, findings.first());
     // There are several for each read, which would leave little room for other events.
     let is_shown = |event: &&Event| node::witness::ALL.iter().all(|kind| kind.name != event.kind);
     let events = record.events.iter().filter(is_shown).map(|event| told(names, event)).collect();
     let mut story = Story::new(plan, report, events);
     let history = &record.evidence.history;
-    (story.sentence, story.details) = (focus.sentence.clone(), focus.details.clone());
+    if let Some(lead) = findings.first() {
+        (story.sentence, story.details) = focus::headline(names, lead);
+        story.invariant = lead.invariant.as_deref().and_then(oracle::promise_of);
+        story.proof.clone_from(&lead.proof);
+    }
     if focus.key.and_then(|key| history.keys.get(key.0 as usize)).is_some_and(|key| key.last_write)
     {
         story
             .details
             .push("In this bucket the last write wins, by the clocks of nodes.".to_owned());
     }
-    story.invariant = focus.point.map(|(point, promise)| (point, promise.to_owned()));
-    story.proof = lead.map(|lead| lead.story.clone()).unwrap_or_default();
-    let lead = lead.map(|lead| &lead.explanation);
-    let others = record.violations.iter().filter(|found| Some(&found.explanation) != lead);
-    let others = others
-        .map(|found| format!("[{}] {}", record::check_of(findings, found), found.explanation));
-    story.findings = record.complaints.iter().cloned().chain(others).collect();
+    for other in findings.iter().skip(1) {
+        let label = other.label().map(|label| format!("[{label}] ")).unwrap_or_default();
+        story.findings.push(label + &other.text);
+    }
     story.requests = needed::requests(names, focus.key);
     story.settings = needed::settings(plan);
     story.key = focus.key.map(|key| names.key(key).to_owned());

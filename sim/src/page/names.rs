@@ -106,8 +106,7 @@ impl<'a> Names<'a> {
     }
 
     pub(super) fn key(&self, key: KeyIndex) -> &str {
-        let keys = &self.record.evidence.history.keys;
-        keys.get(key.0 as usize).map_or("?", |info| &info.name)
+        self.record.evidence.history.key_name(key)
     }
 
     /// The write that a dot's word stands for: "v9", or "the delete #31".

@@ -4,12 +4,11 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use starling_harness::page::Event;
-use starling_harness::report::Finding;
 
 use crate::history::{Evidence, ValueId};
 use crate::machine::{ClientNo, NodeNo};
-use crate::oracle::{self, Violation};
-use crate::report::{Report, Verdict};
+use crate::oracle::Violation;
+use crate::report::Report;
 
 /// A finished run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -65,42 +64,4 @@ impl Record {
             film: Vec::new(),
         }
     }
-
-    /// The violation that explains the run best. A run with wrong data is explained by wrong data,
-    /// even if something was late too.
-    pub fn lead(&self) -> Option<&Violation> {
-        self.lead_among(starling_harness::report::Report::from(self.report.clone()).findings())
-    }
-
-    /// The same, with the `findings` of the run, which rank the violations.
-    pub(super) fn lead_among(&self, findings: &[Finding]) -> Option<&Violation> {
-        let violation_of = |finding| self.violations.iter().find(|one| tells_of(finding, one));
-        if let Some(first) = findings.iter().find_map(violation_of) {
-            return Some(first);
-        }
-        // A program has built this record, and its report does not tell the checks.
-        let is_late = self.report.verdict == Verdict::Liveness;
-        #[expect(deprecated, reason = "the invariant is all that is known")]
-        let alike = self.violations.iter().find(|found| found.is_about_liveness() == is_late);
-        alike.or(self.violations.first())
-    }
-
-    /// The complaint that explains the run better than any violation.
-    pub(super) fn leading_complaint(&self, findings: &[Finding]) -> Option<&String> {
-        let lead = findings.first().filter(|lead| lead.invariant.is_none());
-        let first =
-            lead.and_then(|lead| self.complaints.iter().find(|one| lead.text.starts_with(*one)));
-        first.or(self.complaints.first().filter(|_| self.violations.is_empty()))
-    }
-}
-
-/// The check that found `violation`: `invariant`, or `invariant/check`.
-pub(super) fn check_of(findings: &[Finding], violation: &Violation) -> String {
-    let own = findings.iter().find(|finding| tells_of(finding, violation));
-    own.and_then(Finding::label).unwrap_or_else(|| oracle::name(violation.point).to_owned())
-}
-
-/// A [`Violation`] is released, so it cannot get a field that names its finding.
-fn tells_of(finding: &Finding, violation: &Violation) -> bool {
-    finding.invariant.is_some() && finding.text.starts_with(&violation.explanation)
 }

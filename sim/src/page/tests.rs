@@ -13,7 +13,7 @@ use crate::oracle::Violation;
 use crate::plan::{self, Plan};
 use crate::report::{Report, Verdict};
 
-use super::focus::Focus;
+use super::focus::{Focus, headline};
 use super::life::life;
 use super::names::Names;
 use super::step::Tone;
@@ -116,11 +116,9 @@ fn the_life_of_a_lost_write_names_the_node_that_lost_it() {
     let record = lost_write(&plan);
     let whole = plan.whole();
     let names = Names::new(&whole, &record);
-    let focus = Focus::new(
-        &names,
-        starling_harness::report::Report::from(record.report.clone()).findings(),
-    );
-    assert_eq!(focus.sentence, "The acked write v9 of key b/k was lost.");
+    let lead = record.typed_report().findings()[0].clone();
+    assert_eq!(headline(&names, &lead).0, "The acked write v9 of key b/k was lost.");
+    let focus = Focus::new(&names, Some(&lead));
     let steps = life(&names, &focus);
     let told: Vec<String> = steps.iter().map(|s| format!("{} {}", s.who, s.text)).collect();
     assert_eq!(
@@ -147,14 +145,31 @@ fn a_replaced_write_is_not_lost() {
     record.violations[0].point = 6;
     let whole = plan.whole();
     let names = Names::new(&whole, &record);
-    let steps = life(
-        &names,
-        &Focus::new(
-            &names,
-            starling_harness::report::Report::from(record.report.clone()).findings(),
-        ),
-    );
+    let steps = life(&names, &Focus::new(&names, record.typed_report().findings().first()));
     assert_eq!(steps.last().map(|step| step.tone), Some(Tone::Less));
+}
+
+#[test]
+fn a_page_follows_the_key_of_its_finding_and_not_one_in_its_words() {
+    let plan = plan::draw(1);
+    let record = lost_write(&plan);
+    let key_of = |text: &str, key: Option<&str>| {
+        let mut finding = starling_harness::report::Finding::new(text);
+        finding.key = key.map(str::to_owned);
+        let mut report = record.typed_report();
+        report.set_findings(vec![finding]);
+        super::story(&plan.whole(), report, &record).key
+    };
+    assert_eq!(key_of("n2 still holds it", Some("b/k")).as_deref(), Some("b/k"));
+    assert_eq!(key_of("n2 says that b/k is fine, and does not start", None), None);
+}
+
+#[test]
+fn a_complaint_in_a_released_record_names_its_key_in_words() {
+    let complaints = vec!["all data has moved, and n2 still holds b/k".to_owned()];
+    let record = Record { violations: Vec::new(), complaints, ..lost_write(&plan::draw(1)) };
+    assert_eq!(record.typed_report().findings()[0].key.as_deref(), Some("b/k"));
+    assert_eq!(record.lead(), None);
 }
 
 fn page(plan: &Plan, record: &Record) -> String {

@@ -27,6 +27,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future;
+use starling_harness::report::Finding;
 use starling_world::process::MachineId;
 use starling_world::{machine, time, trace};
 use tokio::sync::oneshot;
@@ -258,7 +259,7 @@ fn exempt(what: Awaited, why: &'static str) -> Wait {
 }
 
 /// Notes what was `missing` at `at_ns`, and pauses. Returns false if it is too late by any measure.
-async fn goes_on(cluster: &Cluster, wait: &mut Wait, at_ns: u64, missing: String) -> bool {
+async fn goes_on(cluster: &Cluster, wait: &mut Wait, at_ns: u64, missing: Finding) -> bool {
     wait.undone = Some((at_ns, missing));
     let due_ns = wait.from_ns + wait.bound_ns;
     let pause_ns = if at_ns <= due_ns { wait.bound_ns / LOOKS } else { LATE_LOOK_NS };

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use starling::domain::codec::Decoder;
 use starling::domain::object::{Content, Object};
+use starling_harness::internal::Attempted;
+use starling_harness::report::Finding;
 use starling_world::{machine, time, trace};
 use tokio::sync::oneshot;
 
@@ -23,6 +25,7 @@ use super::cluster::Cluster;
 use super::cluster::nodes::Abilities;
 use super::collection::Deadline;
 use super::core::sleep_until;
+use super::evidence::findings::about_key;
 use super::evidence::recorder::Recorder;
 use super::operator::ring::Changes;
 
@@ -48,18 +51,18 @@ pub(super) struct Healed {
 /// repairs what the nodes should have repaired. For nodes that do not heal, the copies are taken
 /// after the reads.
 ///
-/// Does nothing if `stuck` has a sentence. Adds a sentence for what did not happen in time.
+/// Does nothing if `stuck` has a finding. Adds one for what did not happen in time.
 pub(super) async fn heal(
     plan: &Arc<ClusterPlan>,
     cluster: &Arc<Cluster>,
     recorder: &Arc<Recorder>,
     (abilities, changes): (Abilities, &mut Option<Changes>),
-    stuck: &mut Vec<String>,
+    stuck: &mut Vec<Finding>,
 ) -> Healed {
     let mut healed = Healed::default();
     let since_ns = starling_world::now();
     if stuck.is_empty() {
-        *stuck = cluster.all_ready().await;
+        *stuck = cluster.late_nodes().await;
     }
     if !stuck.is_empty() {
         return healed;
@@ -67,11 +70,11 @@ pub(super) async fn heal(
     if let Some(changes) = changes.as_mut().filter(|_| !plan.changes.is_empty())
         && let Err(why) = settle_ring(plan, cluster, recorder, changes).await
     {
-        stuck.push(why);
+        stuck.push(*why);
         return healed;
     }
     if let Err(why) = mend(plan, cluster, recorder, (abilities, since_ns), &mut healed).await {
-        stuck.push(why);
+        stuck.push(*why);
     }
     healed
 }
@@ -82,7 +85,7 @@ async fn settle_ring(
     cluster: &Cluster,
     recorder: &Recorder,
     changes: &mut Changes,
-) -> Result<(), String> {
+) -> Attempted {
     let ring = changes.settled(cluster).await?;
     recorder.set_homes(cluster.homes(&plan.keys()).await?, &ring.owners);
     let keys = recorder.keys();
@@ -97,7 +100,10 @@ async fn settle_ring(
             };
             // Damage that is found late may bring removed data back.
             if time::now() >= deadline {
-                return Err(format!("all data has moved, and {node} still holds {name}"));
+                return Err(about_key(
+                    name,
+                    format!("all data has moved, and {node} still holds {name}"),
+                ));
             }
             time::sleep(Duration::from_millis(budget::CONVERGE_LOOK_MS)).await;
         }
@@ -111,7 +117,7 @@ async fn mend(
     recorder: &Arc<Recorder>,
     (abilities, since_ns): (Abilities, u64),
     healed: &mut Healed,
-) -> Result<(), String> {
+) -> Attempted {
     // Without anti-entropy, only hints bring home replicas what they lack before the final reads,
     // and read repair brings the rest. So `copies` and `convergence` judge those two alone.
     let heals = abilities.heals && plan.settings.has_anti_entropy();
@@ -323,7 +329,7 @@ async fn read_everything(
     plan: &Arc<ClusterPlan>,
     cluster: &Arc<Cluster>,
     recorder: &Arc<Recorder>,
-) -> Result<Vec<OpId>, String> {
+) -> Attempted<Vec<OpId>> {
     let observer = plan.observer();
     let mut session = Session::new(plan, cluster, recorder, observer);
     let (answer, answered) = oneshot::channel();
@@ -335,7 +341,7 @@ async fn read_everything(
     answered.await.expect("the observer's machine is never stopped")
 }
 
-async fn read_each(plan: &ClusterPlan, session: &mut Session) -> Result<Vec<OpId>, String> {
+async fn read_each(plan: &ClusterPlan, session: &mut Session) -> Attempted<Vec<OpId>> {
     let mut reads = Vec::new();
     for (place, key) in plan.keys().iter().enumerate() {
         let node = NodeNo::at_index(place % plan.nodes.len());
@@ -344,17 +350,18 @@ async fn read_each(plan: &ClusterPlan, session: &mut Session) -> Result<Vec<OpId
     Ok(reads)
 }
 
-async fn read_one(session: &mut Session, key: &str, node: NodeNo) -> Result<OpId, String> {
+async fn read_one(session: &mut Session, key: &str, node: NodeNo) -> Attempted<OpId> {
     let deadline = time::now() + Duration::from_millis(budget::FINAL_READ_MS);
     loop {
         match session.read_all(key, node).await {
             (id, Outcome::Got(_)) => return Ok(id),
             (_, outcome) if time::now() >= deadline => {
-                return Err(format!(
+                let text = format!(
                     "a read of key {key} with r=all, asked of {node} after every fault had ended \
                      and every node was ready, still fails after {} s: {outcome:?}",
                     budget::FINAL_READ_MS / 1_000
-                ));
+                );
+                return Err(about_key(key, text));
             }
             (_, _) => time::sleep(Duration::from_millis(200)).await,
         }

@@ -51,7 +51,7 @@ use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 
 use serde_json::Value;
 use starling::config::{Access, Member};
-use starling_harness::report::{Outcomes, Report, Verdict};
+use starling_harness::report::{Finding, Outcomes, Report, Verdict};
 pub(crate) use starling_harness::run::WALL_START_MS;
 use starling_harness::subject;
 use starling_world::trace::{Event, Trace};
@@ -200,7 +200,7 @@ impl Remains {
             events: starling_harness::run::events(&trace).collect(),
             evidence: driven.evidence.evidence,
             violations,
-            complaints: [driven.wrong, driven.stuck].concat(),
+            complaints: driven.wrong.iter().chain(&driven.stuck).map(Finding::to_string).collect(),
             asked: Vec::new(),
             values: driven.values,
             film: driven.film,
@@ -240,7 +240,7 @@ fn execute(
         Ok(driven) => (driven, None),
         Err(panic) => (Driven::default(), Some(panic)),
     };
-    driven.stuck = run.stuck;
+    driven.stuck = run.late;
     driven.evidence.evidence.disturbances.splice(..0, run.disturbances);
     let (mut report, mut violations, mut measured) = (run.report, Vec::new(), Measured::default());
     if panic.is_none() {
@@ -310,10 +310,10 @@ fn take_claims(plan: &ClusterPlan, driven: &mut Driven, trace: &Trace) {
 #[derive(Debug, Default)]
 struct Driven {
     evidence: Observed,
-    /// Sentences about what did not happen in time.
-    stuck: Vec<String>,
-    /// Sentences about what an operator found wrong.
-    wrong: Vec<String>,
+    /// What did not happen in time.
+    stuck: Vec<Finding>,
+    /// What an operator found wrong.
+    wrong: Vec<Finding>,
     /// The values that clients sent, by the words that stand for them in events.
     values: Vec<(u64, ValueId)>,
     /// True if the trace has the steps of all nodes.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future;
+use starling_harness::report::Finding;
 use starling_harness::run::{self, BoxFuture, OwnFaults};
 use tokio::sync::mpsc;
 
@@ -51,8 +52,8 @@ pub(super) struct Workload {
     buckets: Option<BucketProbe>,
     registers: Option<registers::Workload>,
     policies: Option<policies::Workload>,
-    /// Sentences about what an operator found wrong.
-    wrong: Vec<String>,
+    /// What an operator found wrong.
+    wrong: Vec<Finding>,
 }
 
 impl Workload {
@@ -177,9 +178,9 @@ impl run::Workload for Workload {
     async fn heal(&mut self) -> Vec<String> {
         self.join_clients().await;
         let Self { plan, cluster, recorder, abilities, changes, .. } = self;
-        let mut stuck = std::mem::take(&mut self.unfinished);
+        let late = self.unfinished.drain(..).chain(self.late.drain(..));
+        let mut stuck = Vec::from_iter(late.map(Finding::new));
         cluster.upgrade().await;
-        stuck.append(&mut self.late);
         let healing = heal::heal(plan, cluster, recorder, (*abilities, changes), &mut stuck);
         self.healed = match &mut self.core {
             Some(core) => future::join(healing, core::reunite(cluster, core)).await.0,
@@ -187,12 +188,12 @@ impl run::Workload for Workload {
         };
         self.rings = changes.take().map(|changes| changes.take()).unwrap_or_default();
         if let Some(registers) = self.registers.as_mut().filter(|_| stuck.is_empty()) {
-            stuck.extend(registers.finish().await.err());
+            stuck.extend(registers.finish().await.err().map(Finding::new));
         }
         if stuck.is_empty() && abilities.hints {
             self.buckets = buckets::probe(plan, cluster).await;
             self.wrong = self.faults.check_snapshots().await;
-            self.wrong.extend(outsiders::let_in(plan, cluster).await);
+            self.wrong.extend(outsiders::let_in(plan, cluster).await.into_iter().map(Finding::new));
             self.crowd = crowd::run(cluster).await;
         }
         if let Some(policies) = self.policies.as_mut().filter(|_| stuck.is_empty()) {
@@ -201,7 +202,7 @@ impl run::Workload for Workload {
         if stuck.is_empty() && abilities.tells_steps {
             self.leftovers = rest::leftovers(cluster).await;
         }
-        stuck
+        cluster.in_words(stuck)
     }
 
     fn evidence(self) -> Driven {

@@ -355,7 +355,8 @@ impl Cluster {
     }
 
     /// Makes the sentences that a [`Workload`](super::Workload) returns, and keeps their findings.
-    pub(crate) fn in_words(&self, late: Vec<Finding>) -> Vec<String> {
+    #[doc(hidden)]
+    pub fn in_words(&self, late: Vec<Finding>) -> Vec<String> {
         let sentences = Vec::from_iter(late.iter().map(Finding::to_string));
         lock(&self.late).extend(sentences.iter().cloned().zip(late));
         sentences
@@ -367,7 +368,8 @@ impl Cluster {
     }
 
     /// The same with findings.
-    pub(crate) async fn late_nodes(&self) -> Vec<Finding> {
+    #[doc(hidden)]
+    pub async fn late_nodes(&self) -> Vec<Finding> {
         let (answer, answered) = oneshot::channel();
         let (servers, nodes) = (Arc::clone(&self.servers), self.stage.node_numbers());
         machine::start(self.observer, move || async move {

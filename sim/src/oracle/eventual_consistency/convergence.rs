@@ -81,6 +81,7 @@ pub(crate) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
 fn probes(evidence: &Observed, found: &mut Ledger) {
     let probes = &evidence.protocol.probes;
     for probe in probes {
+        let mut key = None;
         let (check, problem) = match *probe {
             Probe::Converged { in_time, bound_ms } => {
                 let late = "replicas still differ, a copy is unverified, or a hint is left";
@@ -95,14 +96,19 @@ fn probes(evidence: &Observed, found: &mut Ledger) {
                 (TREES, wrong.map(words))
             }
             Probe::Collected { left, bound_ms } => {
-                let left = left.and_then(|key| evidence.history.keys.get(key.0 as usize));
+                key = left;
                 let late = format!("is not collected {} s after healing", bound_ms / 1_000);
-                (COLLECTED, left.map(|key| format!("the deleted key {} {late}.", key.name)))
+                (
+                    COLLECTED,
+                    left.map(|key| {
+                        format!("the deleted key {} {late}.", evidence.history.key_name(key))
+                    }),
+                )
             }
         };
         found.count(check, None);
         if let Some(explanation) = problem {
-            found.report_words(check, explanation);
+            found.report_words(check, explanation).about(key);
         }
     }
     if evidence.rules.no_exchanges {

@@ -16,7 +16,7 @@ use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::protocol::{Note, Noted};
 use crate::oracle::steps::placement::{Peers, Placement};
-use crate::oracle::steps::{Process, Times, name, report, require};
+use crate::oracle::steps::{Process, Times, report, require};
 use crate::oracle::{Check, Ledger};
 
 /// A copy counts as verified only after it was compared with each live replica.
@@ -79,10 +79,10 @@ fn verified(
             let words = format!(
                 "counts its copy of key {} again, and has not compared it with {whom}{}, which is \
                  not down",
-                name(evidence, key),
+                evidence.history.key_name(key),
                 homes[0]
             );
-            report(found, COMPARED, step, &words);
+            report(found, COMPARED, step, &words).about(key);
         }
     }
 }

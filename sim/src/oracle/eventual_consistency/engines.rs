@@ -14,6 +14,7 @@
 use std::collections::BTreeMap;
 
 use crate::history::Effect;
+use crate::history::KeyIndex;
 use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::engines::{Entry, Step};
@@ -171,11 +172,12 @@ pub(crate) fn check(evidence: &Observed, node: NodeNo, steps: &[(u64, Step)], fo
     cases.into_iter().for_each(|(why, cases)| found.count_many(MODEL, why, cases));
     if let Some((at_ns, Entry { token, digest, .. })) = first {
         let place = evidence.protocol.tokens.iter().position(|known| *known == token);
-        let key =
-            place.map_or(format!("the token {token}"), |at| evidence.history.keys[at].name.clone());
+        let key = place.map(|at| KeyIndex(at as u32));
+        let name =
+            key.map_or(format!("the token {token}"), |key| evidence.history.key_name(key).into());
         let what = if digest == 0 { "nothing" } else { "an object" };
         let words =
-            format!("finds {what} under {key} in its engine, which is not what it wrote last");
-        report(found, MODEL, Moment(node, at_ns), &words);
+            format!("finds {what} under {name} in its engine, which is not what it wrote last");
+        report(found, MODEL, Moment(node, at_ns), &words).about(key);
     }
 }

@@ -17,7 +17,7 @@ use crate::observed::Observed;
 use crate::observed::protocol::Noted;
 use crate::oracle::steps::placement::{Placement, newest, ring_of};
 use crate::oracle::steps::{
-    SECOND, Times, delay_ns, ends_before, first_of, is_impaired, name, report, require,
+    SECOND, Times, delay_ns, ends_before, first_of, is_impaired, report, require,
 };
 use crate::oracle::{Check, Ledger};
 
@@ -71,10 +71,10 @@ pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
             (refused.has((token, home), (at_ns, until_ns)), "limit-reached"),
         ]);
         if found.count(READ_REPAIR, why) && !copies.has((token, home), (at_ns, until_ns)) {
-            let key = name(evidence, key);
+            let name = evidence.history.key_name(key);
             let words =
-                format!("found that {home} lacks a write of key {key}, and did not repair it");
-            report(found, READ_REPAIR, step, &words);
+                format!("found that {home} lacks a write of key {name}, and did not repair it");
+            report(found, READ_REPAIR, step, &words).about(key);
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::observed::Observed;
 use crate::observed::engines::Step;
 use crate::observed::protocol::Noted;
 use crate::oracle::steps::placement::Placement;
-use crate::oracle::steps::{Moment, name, report, require};
+use crate::oracle::steps::{Moment, report, require};
 use crate::oracle::{Check, Ledger};
 
 /// A tombstone is collected only after each home replica has confirmed it.
@@ -45,10 +45,10 @@ pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
             found.count_many(CONFIRMED, Some(placement.reason), placement.moving);
             found.count_many(CONFIRMED, None, placement.fixed.len() as u64);
             if let Some(home) = missing {
-                let key = name(evidence, key);
+                let name = evidence.history.key_name(key);
                 let words =
-                    format!("collected key {key}, and {home} never confirmed its tombstone");
-                report(found, CONFIRMED, note, &words);
+                    format!("collected key {name}, and {home} never confirmed its tombstone");
+                report(found, CONFIRMED, note, &words).about(key);
             }
             let words = "collected a tombstone while older requests could still be under way";
             require(found, QUIET, note.at_ns - from_ns >= quiet_ns, note, words);

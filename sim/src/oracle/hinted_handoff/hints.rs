@@ -17,7 +17,7 @@ use crate::machine::NodeNo;
 use crate::observed::Observed;
 use crate::observed::protocol::Noted;
 use crate::oracle::steps::placement::{Placement, datacenter};
-use crate::oracle::steps::{Times, name, report, require};
+use crate::oracle::steps::{Times, report, require};
 use crate::oracle::{Check, Ledger};
 
 /// A hint is dropped only when its recipients have all of it.
@@ -52,9 +52,9 @@ pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
             let Some(sent) = sent.remove(&(node, key, owner)) else { continue };
             found.count(DELIVERED, None);
             if let Some(why) = wrong(evidence, (step, key), (owner, how), &sent) {
-                let key = name(evidence, key);
-                let words = format!("dropped its hint of key {key} for {owner}, {why}");
-                report(found, DELIVERED, step, &words);
+                let name = evidence.history.key_name(key);
+                let words = format!("dropped its hint of key {name} for {owner}, {why}");
+                report(found, DELIVERED, step, &words).about(key);
             }
         }
     }

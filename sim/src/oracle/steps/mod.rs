@@ -37,12 +37,12 @@ use super::hinted_handoff::{hint_log, hints};
 use super::linearizable::registers;
 use super::story::{Story, seconds};
 use crate::events::node;
-use crate::history::{Did, Disturbance, Effect, Fault, KeyIndex, Step, Target};
+use crate::history::{Did, Disturbance, Effect, Fault, Step, Target};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
 use crate::observed::calm::after_running;
 use crate::observed::protocol::{Note, Noted};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Found, Ledger};
 
 pub(super) const SECOND: u64 = 1_000_000_000;
 
@@ -154,10 +154,14 @@ impl From<&Note> for Moment {
 }
 
 /// Reports that a node did what `words` say.
-pub(super) fn report(found: &mut Ledger, check: Check, at: impl Into<Moment>, words: &str) {
+pub(super) fn report<'a>(
+    found: &'a mut Ledger,
+    check: Check,
+    at: impl Into<Moment>,
+    words: &str,
+) -> &'a mut Found {
     let Moment(node, at_ns) = at.into();
-    let explanation = format!("{node} {words}, at {}.", seconds(at_ns));
-    found.report_at(check, at_ns, explanation);
+    found.report_at(check, at_ns, format!("{node} {words}, at {}.", seconds(at_ns)))
 }
 
 /// Counts a case as checked, and reports it unless it `holds`.
@@ -202,10 +206,6 @@ impl Times<(u64, NodeNo)> {
         let copies = evidence.kept.iter().flatten().filter(|kept| !kept.hinted);
         Self::new(copies.map(|kept| ((evidence.protocol.token(kept.key), kept.node), kept.at_ns)))
     }
-}
-
-pub(super) fn name(evidence: &Observed, key: KeyIndex) -> &str {
-    evidence.history.keys.get(key.0 as usize).map_or("?", |info| &info.name)
 }
 
 /// The faults at some moment of this time, without those that excuse nothing.

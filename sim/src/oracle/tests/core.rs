@@ -36,7 +36,7 @@ fn note(at_ms: u64, node: u32, what: Noted) -> Note {
 fn waiting(what: Awaited, undone_ms: u64) -> Observed {
     let mut run = phase("", &[]);
     let core = run.core.as_mut().unwrap();
-    let (nodes, undone) = (core.nodes.clone(), Some((undone_ms * MS, String::new())));
+    let (nodes, undone) = (core.nodes.clone(), Some((undone_ms * MS, Default::default())));
     core.waits =
         vec![Wait { what, nodes, from_ns: 9_000 * MS, bound_ns: 500 * MS, undone, obstacle: None }];
     core.missed =
@@ -216,7 +216,7 @@ fn a_wait_is_exempt_only_for_what_happened_to_its_nodes() {
         let mut run = phase("", faults);
         incident.into_iter().for_each(|one| run.network.add(one, 7_100 * MS, 7_300 * MS));
         let core = run.core.as_mut().unwrap();
-        let (nodes, undone) = (core.nodes.clone(), Some((undone_ms * MS, String::new())));
+        let (nodes, undone) = (core.nodes.clone(), Some((undone_ms * MS, Default::default())));
         core.waits = vec![Wait {
             what,
             nodes,

@@ -11,6 +11,7 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use starling_harness::report::Finding;
 use starling_harness::run::{self, BoxFuture, OwnFaults};
 
 use crate::history::{Disturbance, Effect, Target};
@@ -48,8 +49,8 @@ struct State {
     unfinished: BTreeSet<usize>,
     /// Snapshots that were asked for.
     snapshots: Vec<Taken>,
-    /// Sentences about what an operator found wrong.
-    wrong: Vec<String>,
+    /// What an operator found wrong.
+    wrong: Vec<Finding>,
 }
 
 impl Deref for Faults {

@@ -1,11 +1,14 @@
 //! States that nodes must reach by themselves. The harness looks into them, and sends no request.
 
 use super::super::cluster::Cluster;
+use starling_harness::internal::Attempted;
+
 use super::{are_near, begin, goes_on};
 use crate::history::{Health, HintsLeft};
 use crate::machine::NodeNo;
 use crate::observed::core::{Awaited, Missed, Wait};
 use crate::run::evidence::exits::Process;
+use crate::run::evidence::findings::about_key;
 
 /// A state of some nodes.
 pub(super) enum Goal {
@@ -35,14 +38,14 @@ impl Goal {
         loop {
             let at_ns = starling_world::now();
             let Err(missing) = self.look(cluster, nodes).await else { return wait };
-            if !goes_on(cluster, &mut wait, at_ns, missing).await {
+            if !goes_on(cluster, &mut wait, at_ns, *missing).await {
                 return wait;
             }
         }
     }
 
     /// Says what is missing.
-    pub(super) async fn look(&mut self, cluster: &Cluster, nodes: &[NodeNo]) -> Result<(), String> {
+    pub(super) async fn look(&mut self, cluster: &Cluster, nodes: &[NodeNo]) -> Attempted {
         match self {
             Self::AllUp => {
                 for node in nodes {
@@ -51,7 +54,7 @@ impl Goal {
                     let is_missing =
                         |other: &&NodeNo| up.iter().all(|member| member.name != other.to_string());
                     if let Some(other) = nodes.iter().find(is_missing) {
-                        return Err(format!("{node} does not see {other} as up"));
+                        return Err(format!("{node} does not see {other} as up").into());
                     }
                 }
             }
@@ -59,7 +62,9 @@ impl Goal {
                 if let Some(HintsLeft { holder, owner, count }) =
                     hints(cluster, nodes).await?.first()
                 {
-                    return Err(format!("{holder} has {count} hints for {owner}, which is up"));
+                    return Err(
+                        format!("{holder} has {count} hints for {owner}, which is up").into()
+                    );
                 }
             }
             Self::Arrived(_, Missed { key, owner, .. }) => {
@@ -68,7 +73,8 @@ impl Goal {
                 if lacks && ring.is_none_or(|ring| ring.holders[0].contains(&vec![*owner])) {
                     return Err(format!(
                         "{owner} lacks {key}, which was written while it was away"
-                    ));
+                    )
+                    .into());
                 }
             }
             Self::Equal(keys) => {
@@ -77,7 +83,10 @@ impl Goal {
                     for home in homes {
                         let copy = cluster.copies(*home, vec![key.clone()]).await?;
                         if *first.get_or_insert_with(|| copy.clone()) != copy {
-                            return Err(format!("{} and {home} differ in {key}", homes[0]));
+                            return Err(about_key(
+                                key,
+                                format!("{} and {home} differ in {key}", homes[0]),
+                            ));
                         }
                     }
                     keys.pop();

@@ -179,7 +179,7 @@ impl User<'_> {
                 Err(error) => error.to_string(),
             };
             let missing = format!("{method} {target} fails at {} ({heard})", self.node);
-            if !goes_on(self.cluster, &mut wait, at_ns, missing).await {
+            if !goes_on(self.cluster, &mut wait, at_ns, missing.into()).await {
                 return wait;
             }
         }

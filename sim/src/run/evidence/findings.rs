@@ -13,10 +13,10 @@ pub(crate) struct Findings<'a> {
     pub(crate) violations: &'a [Found],
     /// The operations and keys that those name.
     pub(crate) history: &'a History,
-    /// Sentences about what an operator found wrong.
-    pub(crate) wrong: &'a [String],
-    /// Sentences about what did not happen in time.
-    pub(crate) stuck: &'a [String],
+    /// What an operator found wrong.
+    pub(crate) wrong: &'a [Finding],
+    /// What did not happen in time.
+    pub(crate) stuck: &'a [Finding],
 }
 
 impl Findings<'_> {
@@ -28,8 +28,8 @@ impl Findings<'_> {
                 self.violations.iter().filter(move |one| one.check.is_liveness == is_liveness);
             alike.map(|one| self.finding(one))
         };
-        let wrong = Vec::from_iter(found(false).chain(self.wrong.iter().map(Finding::new)));
-        let late = Vec::from_iter(self.stuck.iter().map(Finding::new).chain(found(true)));
+        let wrong = Vec::from_iter(found(false).chain(self.wrong.iter().cloned()));
+        let late = Vec::from_iter(self.stuck.iter().cloned().chain(found(true)));
         report.verdict = match (wrong.is_empty(), late.is_empty()) {
             (false, _) => Verdict::Safety,
             (true, false) => Verdict::Liveness,
@@ -42,16 +42,17 @@ impl Findings<'_> {
 
     fn finding(&self, Found { check, violation, at_ns }: &Found) -> Finding {
         let mut finding = check.finding(violation.explanation.clone());
-        let key = violation.key.and_then(|key| self.history.keys.get(key.0 as usize));
-        finding.key = key.map(|key| key.name.clone());
-        (finding.at_ns, finding.proof) = (*at_ns, violation.story.clone());
-        for op in violation.ops.iter().filter_map(|id| self.history.ops.get(id.0 as usize)) {
-            finding.requests.push(op.id.0);
-            finding.clients.push(op.client);
-            finding.at_ns = finding.at_ns.max(Some(op.end_ns));
-        }
+        finding.at_ns = *at_ns;
+        violation.add_details(self.history, &mut finding);
         finding
     }
+}
+
+/// A finding whose page follows `key`.
+pub(crate) fn about_key(key: &str, text: String) -> Box<Finding> {
+    let mut finding = Box::<Finding>::from(text);
+    finding.key = Some(key.to_owned());
+    finding
 }
 
 #[cfg(test)]
@@ -68,7 +69,7 @@ mod tests {
 
     /// The verdict, and what both the explanation and the page lead with. Each violation is
     /// explained by the name of its check.
-    fn lead(checks: &[Check], wrong: &[String], stuck: &[String]) -> (Verdict, String) {
+    fn lead(checks: &[Check], wrong: &[Finding], stuck: &[Finding]) -> (Verdict, String) {
         let violation = |check: &Check| {
             let (point, explanation) = (check.point, check.name.to_owned());
             let violation = Violation { point, key: None, ops: vec![], explanation, story: vec![] };
@@ -81,7 +82,7 @@ mod tests {
         let first = report.explanation.lines().next().unwrap().rsplit(' ').next().unwrap();
         let record = Record {
             violations: violations.into_iter().map(|found| found.violation).collect(),
-            complaints: [stuck, wrong].concat(),
+            complaints: stuck.iter().chain(wrong).map(Finding::to_string).collect(),
             ..Record::broken(report.clone().into())
         };
         let plan = &crate::plan::draw(1);
@@ -93,7 +94,7 @@ mod tests {
 
     #[test]
     fn the_lead_follows_the_check_and_not_the_number_of_its_invariant() {
-        let (wrong, stuck) = (&["wrong".to_owned()], &["stuck".to_owned()]);
+        let (wrong, stuck) = (&[Finding::new("wrong")], &[Finding::new("stuck")]);
         let safety = |first: &str| (Verdict::Safety, first.to_owned());
         let liveness = |first: &str| (Verdict::Liveness, first.to_owned());
         assert_eq!(lead(&[HINTS_LEFT, TWO_HOLDERS], &[], &[]), safety("one-holder"));

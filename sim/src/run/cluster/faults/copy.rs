@@ -65,7 +65,7 @@ impl Faults {
                 format!("node {node}, started on a copy of its live folder, says: {words}")
             }
         };
-        lock(&self.state).wrong.push(wrong);
+        lock(&self.state).wrong.push(wrong.into());
         Ok(())
     }
 

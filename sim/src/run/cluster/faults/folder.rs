@@ -4,6 +4,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use starling_harness::internal::Attempted;
+use starling_harness::report::Finding;
 use starling_world::disk::DumpEntry;
 use starling_world::{disk, machine, time, trace};
 
@@ -13,6 +15,7 @@ use crate::history::{Disturbance, Effect};
 use crate::machine::NodeNo;
 use crate::plan::{Damage, Kept};
 use crate::run::cluster::Death;
+use crate::run::evidence::findings::about_key;
 use crate::run::lock;
 use crate::run::operator::{Opened, covers};
 
@@ -191,16 +194,16 @@ impl Faults {
         }
         self.take_down(place, node, Death::Kill);
         let wrong = self.cluster.put_snapshot_in_place(place, node).err();
-        lock(&self.state).wrong.extend(wrong);
+        lock(&self.state).wrong.extend(wrong.map(Finding::new));
         let fault = Effect::RolledBack.on(node);
         let end_ns = starling_world::now();
         self.log(Disturbance { fault, start_ns, end_ns });
         Ok(())
     }
 
-    /// Opens every snapshot on another machine, once the cluster is whole again. Returns sentences
-    /// about what is wrong, with what operators found before.
-    pub(in crate::run) async fn check_snapshots(&self) -> Vec<String> {
+    /// Opens every snapshot on another machine, once the cluster is whole again. Returns
+    /// what is wrong, with what operators found before.
+    pub(in crate::run) async fn check_snapshots(&self) -> Vec<Finding> {
         let taken = std::mem::take(&mut lock(&self.state).snapshots);
         for snapshot in taken {
             // The snapshot is on the node's disk and shares its tables, so it has the same damage.
@@ -212,15 +215,14 @@ impl Faults {
             if let Err(wrong) = self.check_snapshot(&snapshot).await {
                 let Taken { node, acked, .. } = snapshot;
                 let heard = if acked { "acked" } else { "begun" };
-                let text =
-                    format!("the snapshot of node {node}, which was {heard}, is no good: {wrong}");
-                lock(&self.state).wrong.push(text);
+                let text = format!("the snapshot of node {node}, which was {heard}, is no good: ");
+                lock(&self.state).wrong.push(wrong.after(&text));
             }
         }
         std::mem::take(&mut lock(&self.state).wrong)
     }
 
-    async fn check_snapshot(&self, taken: &Taken) -> Result<(), String> {
+    async fn check_snapshot(&self, taken: &Taken) -> Attempted {
         let Taken { place, node, acked, .. } = *taken;
         let mut held = taken.held.clone();
         if !acked {
@@ -235,7 +237,9 @@ impl Faults {
                     // time.
                     Some(503) if time::now() < deadline => time::sleep(SNAPSHOT_PAUSE).await,
                     other => {
-                        return Err(format!("another of the same name cannot be made: {other:?}"));
+                        return Err(
+                            format!("another of the same name cannot be made: {other:?}").into()
+                        );
                     }
                 }
             }
@@ -244,15 +248,16 @@ impl Faults {
         trace::add(events::SnapshotOpened { node }.pack());
         let Opened { findings, id, copies } = opened;
         if !findings.is_empty() {
-            return Err(format!("fsck says: {findings}"));
+            return Err(format!("fsck says: {findings}").into());
         }
         if self.cluster.node_id(node).await? == id {
-            return Err("it opens under the id of its node".to_owned());
+            return Err("it opens under the id of its node".to_owned().into());
         }
         for (key, (held, copy)) in self.plan.keys().iter().zip(held.iter().zip(&copies)) {
             let Some(held) = held else { continue };
             if !copy.as_ref().is_some_and(|copy| covers(copy, held)) {
-                return Err(format!("it lacks what the node held of {key} when it was asked for"));
+                let text = format!("it lacks what the node held of {key} when it was asked for");
+                return Err(about_key(key, text));
             }
         }
         Ok(())

@@ -79,7 +79,7 @@ impl Faults {
             }
             let text =
                 format!("node {node} cannot start with a damaged {file:?} and says: {words}");
-            lock(&self.state).wrong.push(text);
+            lock(&self.state).wrong.push(text.into());
         }
         self.empty_disk(node);
     }

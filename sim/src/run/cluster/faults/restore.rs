@@ -91,7 +91,7 @@ impl Faults {
             Ok(()) => {}
             Err(Failure::Skipped) => return Err(Skipped),
             Err(Failure::Wrong(wrong)) => {
-                lock(&self.state).wrong.push(format!("cluster restore: {wrong}"));
+                lock(&self.state).wrong.push(format!("cluster restore: {wrong}").into());
             }
         }
         Ok(())
