@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::future::Future;
 use std::ops::Bound;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rand_chacha::ChaCha8Rng;
 use starling::domain::object::Object;
 use starling::storage::{Engine, Options, Snapshot, Ticket, TokenRange};
+pub(super) use starling_harness::run::lock;
 use starling_world::disk::Disk;
 use starling_world::process::MachineId;
 use starling_world::{disk, task, time};
@@ -100,11 +101,6 @@ impl Record {
         let ever = self.expect.ever.keys().next_back().copied();
         hints.chain(ever).chain(self.expect.writes.iter().map(of_write)).max().unwrap_or(0) + 1
     }
-}
-
-/// Locks a mutex that only one thread uses.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Records every change of the machine's disk.

@@ -11,10 +11,11 @@ mod nodes;
 #[cfg(test)]
 mod tests;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use starling_harness::page::Story;
 use starling_harness::report::{Report, Verdict};
+use starling_harness::run::lock;
 use starling_harness::subject::Keeping;
 
 use self::course::{Course, Experimenter, Measurements};
@@ -83,9 +84,4 @@ fn execute(plan: &LoadPlan, course: Course, keeping: Keeping) -> LoadRun {
         outcomes.unknown += tally.failed;
     }
     LoadRun { report, lines, measured }
-}
-
-/// Locks a mutex that only one thread uses.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

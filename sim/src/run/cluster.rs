@@ -16,7 +16,7 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use starling_harness::run::{self, host};
+use starling_harness::run::{self, host, start_on};
 pub(crate) use starling_harness::run::{Death, address, observer_address};
 use starling_world::process::MachineId;
 use starling_world::{machine, task, time};
@@ -167,22 +167,16 @@ impl Cluster {
         node: NodeNo,
     ) -> oneshot::Receiver<String> {
         let machine = self.operator_machine(place);
-        let (tell, told) = oneshot::channel();
         let (_nobody_asks, questions) = mpsc::unbounded_channel();
         let (plan, elsewhere) = (Arc::clone(&self.plan), Some(machine::ip(machine)));
         let site = Site { is_first: false, plan, node, elsewhere, questions };
         let cluster = Arc::clone(self);
-        machine::start(machine, move || async move {
-            // An error says that the fault is over.
-            tell.send(cluster.processes.nodes.boot(site).await).ok();
-        });
-        told
+        start_on(machine, async move { cluster.processes.nodes.boot(site).await })
     }
 
     /// The home replicas of each key, primary first, as node n1 knows them.
     pub(super) async fn homes(&self, keys: &[String]) -> Result<Vec<Vec<NodeNo>>, String> {
-        let (answer, answered) = oneshot::channel();
-        self.ask(NodeNo(1), Question::Homes(keys.to_vec(), answer), answered).await
+        self.ask(NodeNo(1), |answer| Question::Homes(keys.to_vec(), answer)).await
     }
 
     /// What `node` holds for each of `keys`, encoded.
@@ -191,43 +185,37 @@ impl Cluster {
         node: NodeNo,
         keys: Vec<String>,
     ) -> Result<Vec<Option<Vec<u8>>>, String> {
-        let (answer, answered) = oneshot::channel();
         let is_used: Vec<bool> = keys.iter().map(|key| !self.used_keys.is_future(key)).collect();
         let used = keys.into_iter().zip(&is_used).filter_map(|(key, is)| is.then_some(key));
-        let question = Question::Copies(used.collect(), answer);
-        let mut copies = self.ask(node, question, answered).await?.into_iter();
+        let used = used.collect();
+        let mut copies = self.ask(node, |answer| Question::Copies(used, answer)).await?.into_iter();
         Ok(is_used.into_iter().map(|is| if is { copies.next().flatten() } else { None }).collect())
     }
 
     /// True if all that `node` holds becomes durable `within` this time. It answers no other
     /// question meanwhile.
     pub(super) async fn syncs(&self, node: NodeNo, within: Duration) -> Result<bool, String> {
-        let (answer, answered) = oneshot::channel();
-        self.ask(node, Question::Synced(within, answer), answered).await
+        self.ask(node, |answer| Question::Synced(within, answer)).await
     }
 
     /// True if some of what `node` holds is unverified.
     pub(super) async fn has_unverified(&self, node: NodeNo) -> Result<bool, String> {
-        let (answer, answered) = oneshot::channel();
-        self.ask(node, Question::UnverifiedRanges(answer), answered).await
+        self.ask(node, Question::UnverifiedRanges).await
     }
 
     /// How the trees of `node` compare with its data.
     pub(super) async fn trees(&self, node: NodeNo) -> Result<Trees, String> {
-        let (answer, answered) = oneshot::channel();
-        self.ask(node, Question::Trees(answer), answered).await
+        self.ask(node, Question::Trees).await
     }
 
     /// What `node` lists of the cluster.
     pub(super) async fn view(&self, node: NodeNo) -> Result<View, String> {
-        let (answer, answered) = oneshot::channel();
-        self.ask(node, Question::View(answer), answered).await
+        self.ask(node, Question::View).await
     }
 
     /// The hints that `node` holds.
     pub(super) async fn hints_left(&self, node: NodeNo) -> Result<Vec<HintsLeft>, String> {
-        let (answer, answered) = oneshot::channel();
-        let left = self.ask(node, Question::HintsLeft(answer), answered).await?;
+        let left = self.ask(node, Question::HintsLeft).await?;
         let holder = node;
         let row = |(owner, count)| HintsLeft { holder, owner, count };
         Ok(left.into_iter().map(row).collect())
@@ -241,10 +229,10 @@ impl Cluster {
     pub(super) async fn ask<T>(
         &self,
         node: NodeNo,
-        question: Question,
-        answered: oneshot::Receiver<T>,
+        question: impl FnOnce(oneshot::Sender<T>) -> Question,
     ) -> Result<T, String> {
-        let asked = self.processes.send(node, question);
+        let (answer, answered) = oneshot::channel();
+        let asked = self.processes.send(node, question(answer));
         let limit = Duration::from_millis(budget::REPAIR_MS);
         match time::timeout(limit, answered).await {
             Ok(Ok(answer)) if asked => Ok(answer),

@@ -28,9 +28,9 @@ use std::time::Duration;
 
 use futures_util::future;
 use starling_harness::report::Finding;
+use starling_harness::run::sleep_until;
 use starling_world::process::MachineId;
 use starling_world::{machine, time, trace};
-use tokio::sync::oneshot;
 
 use self::goal::Goal;
 use super::budget;
@@ -137,11 +137,6 @@ pub(super) async fn reunite(cluster: &Cluster, core: &mut Core) {
     sleep_until(core.until_ns + budget::calm_ns(plan)).await;
 }
 
-/// Sleeps until this time of the run.
-pub(super) async fn sleep_until(at_ns: u64) {
-    time::sleep(Duration::from_nanos(at_ns.saturating_sub(starling_world::now()))).await;
-}
-
 fn planted(kind: &str) -> Vec<String> {
     (0..PLANTED).map(|number| format!("{BUCKET}/{kind}{number}")).collect()
 }
@@ -169,9 +164,8 @@ async fn plant_writes(cluster: &Cluster, core: &[NodeNo], keys: Vec<String>) {
 }
 
 async fn plant(cluster: &Cluster, node: NodeNo, key: String, owner: Option<NodeNo>) {
-    let (answer, answered) = oneshot::channel();
     // A node that does not answer is found by the next look.
-    cluster.ask(node, Question::Plant(key, owner, answer), answered).await.ok();
+    cluster.ask(node, |answer| Question::Plant(key, owner, answer)).await.ok();
 }
 
 /// Waits until `nodes` have no hints for each other, and equal copies of `keys`.

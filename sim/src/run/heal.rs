@@ -8,8 +8,8 @@ use starling::domain::codec::Decoder;
 use starling::domain::object::{Content, Object};
 use starling_harness::internal::Attempted;
 use starling_harness::report::Finding;
-use starling_world::{machine, time, trace};
-use tokio::sync::oneshot;
+use starling_harness::run::sleep_until;
+use starling_world::{time, trace};
 
 use crate::events;
 use crate::history::{
@@ -24,7 +24,6 @@ use super::clients::client::Session;
 use super::cluster::Cluster;
 use super::cluster::nodes::Abilities;
 use super::collection::Deadline;
-use super::core::sleep_until;
 use super::evidence::findings::about_key;
 use super::evidence::recorder::Recorder;
 use super::operator::ring::Changes;
@@ -332,13 +331,8 @@ async fn read_everything(
 ) -> Attempted<Vec<OpId>> {
     let observer = plan.observer();
     let mut session = Session::new(plan, cluster, recorder, observer);
-    let (answer, answered) = oneshot::channel();
     let plan = Arc::clone(plan);
-    machine::start(cluster.observer(), move || async move {
-        // An error says that the harness has given up waiting.
-        answer.send(read_each(&plan, &mut session).await).ok();
-    });
-    answered.await.expect("the observer's machine is never stopped")
+    cluster.observe(async move { read_each(&plan, &mut session).await }).await
 }
 
 async fn read_each(plan: &ClusterPlan, session: &mut Session) -> Attempted<Vec<OpId>> {

@@ -47,12 +47,13 @@ mod tests;
 mod workload;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock};
 
 use serde_json::Value;
 use starling::config::{Access, Member};
 use starling_harness::report::{Finding, Outcomes, Report, Verdict};
 pub(crate) use starling_harness::run::WALL_START_MS;
+use starling_harness::run::lock;
 use starling_harness::subject;
 use starling_world::trace::{Event, Trace};
 
@@ -366,9 +367,4 @@ fn requests(evidence: &Evidence) -> BTreeMap<String, Outcomes> {
         }
     }
     requests
-}
-
-/// Locks a mutex that only one thread uses.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

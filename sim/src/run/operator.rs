@@ -13,10 +13,10 @@ use starling::domain::causality::NodeId;
 use starling::domain::codec::Decoder;
 use starling::domain::object::Object;
 use starling::storage::{Engine, Options, fsck};
+use starling_harness::run::start_on;
 use starling_world::disk::Disk;
 use starling_world::process::MachineId;
 use starling_world::{disk, machine, time};
-use tokio::sync::oneshot;
 
 use super::budget;
 use super::cluster::Cluster;
@@ -61,15 +61,9 @@ impl Cluster {
     ) -> Option<Response> {
         let (address, operator) = (self.http_address(node), self.operator(place));
         let plan = std::sync::Arc::clone(&self.plan);
-        let (answer, answered) = oneshot::channel();
-        machine::start(operator, move || async move {
-            let mut client = client(&plan, address);
-            let deadline = time::now() + limit;
-            let heard = client.send(request, deadline).await;
-            // An error says that the harness has given up waiting.
-            answer.send(heard.ok()).ok();
-        });
-        answered.await.ok().flatten()
+        let sending =
+            async move { client(&plan, address).send(request, time::now() + limit).await };
+        start_on(operator, sending).await.ok()?.ok()
     }
 
     /// Makes the snapshot of the fault at `place` the data folder of `node`, which must be down.
@@ -84,11 +78,8 @@ impl Cluster {
     pub(super) async fn open_snapshot(&self, place: usize, node: NodeNo) -> Result<Opened, String> {
         let operator = self.operator(place);
         disk::restore(operator, &disk::snapshot(self.node_machine(node)));
-        let (answer, answered) = oneshot::channel();
         let (folder, keys) = (snapshot_folder(self.plan.faults[place].id), self.plan.keys());
-        machine::start(operator, move || async move {
-            answer.send(open(&folder, &keys).await).ok();
-        });
+        let answered = start_on(operator, async move { open(&folder, &keys).await });
         match time::timeout(Duration::from_millis(budget::READY_MS), answered).await {
             Ok(Ok(opened)) => opened,
             Ok(Err(_)) | Err(_) => Err("it does not open in time".to_owned()),
@@ -97,8 +88,7 @@ impl Cluster {
 
     /// The id under which `node` runs.
     pub(super) async fn node_id(&self, node: NodeNo) -> Result<NodeId, String> {
-        let (answer, answered) = oneshot::channel();
-        self.ask(node, Question::Id(answer), answered).await
+        self.ask(node, Question::Id).await
     }
 
     /// The operator's machine for the fault at `place`. Ends what it still did.

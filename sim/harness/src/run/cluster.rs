@@ -10,7 +10,7 @@ use starling_world::link::{self, LinkSpec};
 use starling_world::process::MachineId;
 use starling_world::time::Instant;
 use starling_world::{clock, machine, task, time, trace};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 use super::decode::Detector;
 use super::decode::names::without_query;
@@ -244,6 +244,15 @@ impl Cluster {
         self.observer
     }
 
+    /// Runs `work` on that machine.
+    #[doc(hidden)]
+    pub async fn observe<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> T {
+        super::start_on(self.observer, work).await.expect("the observer's machine is never stopped")
+    }
+
     /// Why the node's last process that ended by itself did.
     pub fn last_words(&self, node: NodeNo) -> String {
         lock(&self.states)[node.index()].last_words.clone()
@@ -370,13 +379,8 @@ impl Cluster {
     /// The same with findings.
     #[doc(hidden)]
     pub async fn late_nodes(&self) -> Vec<Finding> {
-        let (answer, answered) = oneshot::channel();
         let (servers, nodes) = (Arc::clone(&self.servers), self.stage.node_numbers());
-        machine::start(self.observer, move || async move {
-            // An error says that the harness has given up waiting.
-            answer.send(poll_ready(&*servers, nodes).await).ok();
-        });
-        let late = answered.await.expect("the observer's machine is never stopped");
+        let late = self.observe(async move { poll_ready(&*servers, nodes).await }).await;
         late.into_iter().map(|(node, heard)| self.complaint(node, &heard)).collect()
     }
 

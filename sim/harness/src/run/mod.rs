@@ -30,8 +30,10 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use starling_world::process::MachineId;
 use starling_world::trace::{Keep, Trace};
 use starling_world::{Config, time};
+use tokio::sync::oneshot;
 
 use crate::effect::Disturbance;
 use crate::page::Event;
@@ -363,12 +365,27 @@ pub fn events(trace: &Trace) -> impl Iterator<Item = Event> {
     })
 }
 
+/// Runs `work` as the process of `machine`. The receiver gets its result, unless it is killed.
+#[doc(hidden)]
+#[track_caller]
+pub fn start_on<T: Send + 'static>(
+    machine: MachineId,
+    work: impl Future<Output = T> + Send + 'static,
+) -> oneshot::Receiver<T> {
+    let (done, result) = oneshot::channel();
+    // An error says that nobody waits any more.
+    starling_world::machine::start(machine, move || async move { done.send(work.await).ok() });
+    result
+}
+
 /// Sleeps until this time of the run.
-pub(crate) async fn sleep_until(at_ns: u64) {
+#[doc(hidden)]
+pub async fn sleep_until(at_ns: u64) {
     time::sleep(Duration::from_nanos(at_ns.saturating_sub(starling_world::now()))).await;
 }
 
 /// Locks a mutex that only one thread uses.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+#[doc(hidden)]
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -10,6 +10,7 @@ use futures_util::future;
 use hyper::Method;
 use hyper::header::{HeaderMap, HeaderValue};
 use starling::client::Request;
+use starling_harness::run::start_on;
 use starling_world::{disk, now, time, trace};
 
 use super::registers;
@@ -58,9 +59,7 @@ pub(crate) async fn run(cluster: &Arc<Cluster>) -> Vec<crowd::Request> {
         }
         clients.seen
     };
-    registers::start(add_machine("crowd", MACHINE), work)
-        .await
-        .expect("its machine is never stopped")
+    start_on(add_machine("crowd", MACHINE), work).await.expect("its machine is never stopped")
 }
 
 struct Clients {

@@ -14,7 +14,6 @@ use starling::rpc::{self, Peers};
 use starling::tls::Tls;
 use starling_world::net::UdpSocket;
 use starling_world::{machine, rng, time};
-use tokio::sync::oneshot;
 
 use crate::machine::NodeNo;
 use crate::plan::ClusterPlan;
@@ -38,14 +37,9 @@ pub(crate) async fn let_in(plan: &Arc<ClusterPlan>, cluster: &Cluster) -> Vec<St
     }
     // With another directory, the lack of the cluster id alone would get it refused.
     let Ok(folder) = cluster.node_id(CLAIMED).await else { return Vec::new() };
-    let (answer, answered) = oneshot::channel();
     let plan = Arc::clone(plan);
     let own = SocketAddr::new(machine::ip(cluster.observer()), RPC_PORT);
-    machine::start(cluster.observer(), move || async move {
-        // An error says that the run is over.
-        answer.send(accepted(&plan, own, folder).await).ok();
-    });
-    answered.await.expect("the observer's machine is never stopped")
+    cluster.observe(async move { accepted(&plan, own, folder).await }).await
 }
 
 async fn accepted(plan: &ClusterPlan, own: SocketAddr, folder: NodeId) -> Vec<String> {

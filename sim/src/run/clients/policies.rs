@@ -11,11 +11,11 @@ use futures_util::future::join_all;
 use hyper::HeaderMap;
 use serde_json::{Value, json};
 use starling::client::{self, kv_target};
+use starling_harness::run::start_on;
 use starling_world::process::MachineId;
 use starling_world::{time, trace};
 use tokio::sync::oneshot;
 
-use super::registers::start;
 use crate::dice::Dice;
 use crate::events;
 use crate::machine::NodeNo;
@@ -70,7 +70,7 @@ impl Workload {
         let machines =
             [0, 1].map(|at| add_machine(&format!("bucket user {at}"), FIRST_MACHINE + at));
         let racing = users.clone();
-        let running = start(machines[0], async move {
+        let running = start_on(machines[0], async move {
             let creations = racing.cluster.plan.creations.iter();
             join_all(creations.map(|creation| racing.race(creation, start_ns))).await;
         });
@@ -93,7 +93,7 @@ impl Workload {
     /// Asks each node of the healed cluster for each policy, and creates one more bucket.
     pub(crate) async fn finish(&mut self) {
         let users = self.users.clone();
-        let finals = start(self.machines[1], async move {
+        let finals = start_on(self.machines[1], async move {
             let creations = users.cluster.plan.creations.iter();
             let buckets: BTreeSet<u32> = creations.map(|creation| creation.bucket).collect();
             let (mut finals, deadline) = (Vec::new(), time::now() + SETTLE_WITHIN);

@@ -6,8 +6,9 @@ mod client;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use starling_harness::run::start_on;
 use starling_world::process::MachineId;
-use starling_world::{machine, time, trace};
+use starling_world::{time, trace};
 use tokio::sync::oneshot;
 
 use self::client::Client;
@@ -86,11 +87,11 @@ impl Workload {
             during_ms.map(|ms| start_ns + ms.min(all.length.faults_ms) * 1_000_000);
         for number in 1..=self.plan.clients {
             let (machine, client) = self.client(number);
-            self.running.push(start(machine, client.race(from_ns, end_ns)));
+            self.running.push(start_on(machine, client.race(from_ns, end_ns)));
         }
         if self.plan.bulk.is_some() {
             let (machine, client) = self.client(self.plan.clients + 3);
-            self.transferring = Some(start(machine, client.transfer(from_ns, end_ns)));
+            self.transferring = Some(start_on(machine, client.transfer(from_ns, end_ns)));
         }
     }
 
@@ -115,7 +116,7 @@ impl Workload {
         let all = Arc::clone(&self.cluster.plan);
         let collects = all.settings.has_anti_entropy() && all.seed % 4 == 1;
         let (machine, client) = self.client(self.plan.clients + 1);
-        let unhealed = start(machine, client.write_each(collects)).await.ok().flatten();
+        let unhealed = start_on(machine, client.write_each(collects)).await.ok().flatten();
         let goes_on = collects && unhealed.is_none();
         self.seen.unhealed = Some(unhealed);
         if goes_on {
@@ -125,10 +126,10 @@ impl Workload {
                 let (machine, client) = self.client(self.plan.clients + 4);
                 self.seen
                     .floors
-                    .extend(start(machine, client.export_each()).await.unwrap_or_default());
+                    .extend(start_on(machine, client.export_each()).await.unwrap_or_default());
             }
             let (machine, client) = self.client(self.plan.clients + 2);
-            self.seen.unhealed = start(machine, client.write_each(false)).await.ok();
+            self.seen.unhealed = start_on(machine, client.write_each(false)).await.ok();
         }
         Ok(())
     }
@@ -155,17 +156,4 @@ impl Workload {
     pub(crate) fn evidence(self) -> Registers {
         Registers { requests: std::mem::take(&mut lock(&self.requests)), ..self.seen }
     }
-}
-
-/// Runs `work` as the process of `machine`.
-pub(crate) fn start<T: Send + 'static>(
-    machine: MachineId,
-    work: impl Future<Output = T> + Send + 'static,
-) -> oneshot::Receiver<T> {
-    let (tell, told) = oneshot::channel();
-    machine::start(machine, move || async move {
-        // An error says that the run is over.
-        tell.send(work.await).ok();
-    });
-    told
 }

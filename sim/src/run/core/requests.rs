@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hyper::Method;
 use starling::client::Request;
+use starling_harness::run::start_on;
 use starling_world::time;
 
 use super::super::cluster::{Cluster, add_machine};
@@ -62,7 +63,7 @@ pub(super) async fn send(cluster: &Arc<Cluster>, core: &[NodeNo]) -> Vec<Wait> {
         }
         waits
     };
-    let done = registers::start(add_machine("core client", MACHINE), work);
+    let done = start_on(add_machine("core client", MACHINE), work);
     done.await.expect("its machine is never stopped")
 }
 
@@ -84,7 +85,7 @@ pub(super) async fn write_once(
         }
         acked
     };
-    let done = registers::start(add_machine("handoff client", HANDOFF_MACHINE), work);
+    let done = start_on(add_machine("handoff client", HANDOFF_MACHINE), work);
     done.await.expect("its machine is never stopped")
 }
 

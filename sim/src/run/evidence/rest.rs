@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use starling_world::time;
-use tokio::sync::oneshot;
 
 use crate::observed::Leftover;
 use crate::run::budget;
@@ -20,8 +19,7 @@ pub(crate) async fn leftovers(cluster: &Cluster) -> Vec<Leftover> {
     for node in cluster.plan.node_numbers() {
         let mut lowest: Vec<Leftover> = Vec::new();
         loop {
-            let (answer, answered) = oneshot::channel();
-            let Ok(counts) = cluster.ask(node, Question::InFlight(answer), answered).await else {
+            let Ok(counts) = cluster.ask(node, Question::InFlight).await else {
                 // A process that has ended has no work.
                 lowest.clear();
                 break;

@@ -14,8 +14,9 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::{Value, json};
 use starling::client::Request;
+use starling_harness::run::{sleep_until, start_on};
 use starling_world::{disk, machine, task, time, trace};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 
 use crate::events;
 use crate::history::{Disturbance, Effect, Ring};
@@ -31,7 +32,6 @@ use crate::run::cluster::encryption::{Caller, client};
 use crate::run::cluster::faults::Faults;
 use crate::run::cluster::nodes::Question;
 use crate::run::cluster::{Cluster, Death};
-use crate::run::core::sleep_until;
 use crate::run::evidence::exits::Process;
 use crate::run::{budget, lock};
 
@@ -351,14 +351,10 @@ async fn progress(cluster: &Cluster) -> String {
 }
 
 async fn progress_at(cluster: &Cluster, node: NodeNo) -> String {
-    let (tell, told) = oneshot::channel();
     let (plan, address) = (Arc::clone(&cluster.plan), cluster.http_address(node));
-    machine::start(cluster.ring_watcher(), move || async move {
-        let request = Request::get("/v1/cluster/change");
-        // An error says that the harness has given up waiting.
-        tell.send(ask(&mut client(&plan, address), request).await).ok();
-    });
-    match told.await {
+    let request = Request::get("/v1/cluster/change");
+    let asking = async move { ask(&mut client(&plan, address), request).await };
+    match start_on(cluster.ring_watcher(), asking).await {
         Ok(Ok(progress)) => progress::in_words(&progress),
         Ok(Err(error)) => error.to_string(),
         Err(_) => "no answer".to_owned(),
@@ -390,15 +386,13 @@ async fn make(
         cluster.plan.node_numbers().into_iter().map(|node| cluster.http_address(node)).collect();
     let mut operators = Vec::new();
     for (place, asked) in change.asked.iter().enumerate() {
-        let (tell, told) = oneshot::channel();
         let (mut nodes, change) = (nodes.clone(), change.clone());
         let operator = cluster.ring_operator(place);
         let (cluster, faults) = (Arc::clone(cluster), Arc::clone(faults));
         nodes.rotate_left(asked.index());
         let state = Arc::clone(state);
-        machine::start(operator, move || async move {
-            // An error says that the run is over.
-            tell.send(insist((&cluster, &faults), &nodes, &change, least, &state).await).ok();
+        let told = start_on(operator, async move {
+            insist((&cluster, &faults), &nodes, &change, least, &state).await
         });
         operators.push(told);
     }
@@ -622,8 +616,7 @@ async fn ask(client: &mut Caller, request: Request) -> Result<Value, Refusal> {
 impl Cluster {
     /// The storage nodes and the voters of n1's ring.
     async fn owners(&self) -> Result<(BTreeMap<NodeNo, Placement>, Vec<NodeNo>), String> {
-        let (answer, answered) = oneshot::channel();
-        let (owners, voters) = self.ask(NodeNo(1), Question::Owners(answer), answered).await?;
+        let (owners, voters) = self.ask(NodeNo(1), Question::Owners).await?;
         Ok((owners.into_iter().collect(), voters))
     }
 
@@ -652,8 +645,7 @@ impl Cluster {
         node: NodeNo,
         known: u64,
     ) -> Result<Option<Ring>, String> {
-        let (answer, answered) = oneshot::channel();
-        self.ask(node, Question::Ring { known, keys, answer }, answered).await
+        self.ask(node, |answer| Question::Ring { known, keys, answer }).await
     }
 }
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use crate::run::start_on;
 use starling_world::disk::{self, Disk};
-use starling_world::process::MachineId;
-use starling_world::{link, machine, time, volume};
+use starling_world::{link, time, volume};
 use tokio::sync::oneshot;
 
 use super::Shared;
@@ -139,7 +139,8 @@ impl Running {
         if stuck.is_empty() && !self.baseline.is_empty() {
             let (shared, baseline) = (Arc::clone(&self.shared), self.baseline.clone());
             stuck.extend(
-                self.observe(async move { shared.recover(&baseline, true).await })
+                self.cluster
+                    .observe(async move { shared.recover(&baseline, true).await })
                     .await
                     .err()
                     .map(|why| *why),
@@ -153,7 +154,7 @@ impl Running {
                 self.on_last_client(Arc::clone(&self.shared).review()).await;
             }
             let last = Arc::clone(&self.shared).work_last(self.baseline.clone());
-            stuck.extend(self.observe(last).await.err().map(|why| *why));
+            stuck.extend(self.cluster.observe(last).await.err().map(|why| *why));
         }
         let has_jobs = stuck.is_empty() && !self.shared.jobs.is_empty();
         if has_jobs && !self.shared.plan().clients.is_empty() {
@@ -197,15 +198,6 @@ impl Running {
         let result = start_on(self.cluster.client_machine(client), work);
         result.await.expect("a client's machine is never stopped")
     }
-
-    async fn observe<T: Send + 'static>(
-        &self,
-        work: impl Future<Output = T> + Send + 'static,
-    ) -> T {
-        start_on(self.cluster.observer(), work)
-            .await
-            .expect("the observer's machine is never stopped")
-    }
 }
 
 impl Workload for Running {
@@ -214,13 +206,13 @@ impl Workload for Running {
     async fn when_ready(&mut self) {
         self.shared.has_started.store(true, Relaxed);
         for set_up in self.shared.jobs.iter().filter_map(|job| job.set_up.as_ref()) {
-            self.failed_set_up = self.observe(set_up()).await.err();
+            self.failed_set_up = self.cluster.observe(set_up()).await.err();
             if self.failed_set_up.is_some() {
                 return;
             }
         }
         if self.shared.recovery().is_some() {
-            self.baseline = self.observe(Arc::clone(&self.shared).baseline()).await;
+            self.baseline = self.cluster.observe(Arc::clone(&self.shared).baseline()).await;
         }
         if let Some(testing) = self.shared.plan().testing {
             self.prepare_tests(testing).await;
@@ -277,15 +269,4 @@ impl Workload for Running {
     }
 
     fn evidence(self) {}
-}
-
-/// Runs `work` as the process of `machine`. The receiver gets its result.
-fn start_on<T: Send + 'static>(
-    machine: MachineId,
-    work: impl Future<Output = T> + Send + 'static,
-) -> oneshot::Receiver<T> {
-    let (done, result) = oneshot::channel();
-    // An error says that the harness has given up waiting.
-    machine::start(machine, move || async move { done.send(work.await).ok() });
-    result
 }

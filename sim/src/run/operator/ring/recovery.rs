@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use starling_harness::run::start_on;
 use starling_world::{time, trace};
 
 use super::{Refusal, State, ask, post};
@@ -16,7 +17,6 @@ use crate::machine::NodeNo;
 use crate::observed::disaster::RECOVERED;
 use crate::observed::operator::Placement;
 use crate::plan::ClusterPlan;
-use crate::run::clients::registers;
 use crate::run::cluster::Cluster;
 use crate::run::cluster::encryption::client;
 use crate::run::cluster::faults::Faults;
@@ -139,5 +139,5 @@ async fn commit(cluster: &Cluster, mut wish: Value) -> Result<Value, Refusal> {
         wish["digest"] = planned["digest"].clone();
         ask(&mut client, post("/v1/cluster/commit", &wish)).await
     };
-    registers::start(cluster.ring_operator(0), work).await.map_err(Refusal::because)?
+    start_on(cluster.ring_operator(0), work).await.map_err(Refusal::because)?
 }
