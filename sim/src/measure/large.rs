@@ -12,27 +12,24 @@
 //! link by itself, and its oracles check what clients saw.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use starling::client::{Client, Request, Response, kv_target};
-use starling::config::{Advertise, Config};
+use starling::client::{Request, Response, kv_target};
+use starling::config::Config;
 use starling::domain::key::murmur3;
-use starling::node::Node;
+use starling_harness::run::start_on;
 use starling_world::link::{self, LinkSpec};
-use starling_world::process::MachineId;
-use starling_world::trace::{Keep, Trace};
-use starling_world::{machine, signal, time, trace};
-use tokio::sync::oneshot;
+use starling_world::trace::Trace;
+use starling_world::{machine, time, trace};
 
+use super::nodes;
 use crate::events::{match_event, node, operator};
 use crate::machine::NodeNo;
 use crate::report::{Report, Verdict};
-use crate::run::cluster::{HTTP_PORT, RPC_PORT, address, observer_address};
-use crate::run::{WALL_START_MS, default_config};
+use crate::run::cluster::observer_address;
 
 /// Longest time from the start until every node lists every other as up.
 pub const COMPLETE_WITHIN: Duration = Duration::from_secs(15);
@@ -84,11 +81,7 @@ pub struct Progress {
 /// Runs the cluster. Calls `progress` after every simulated second.
 pub fn run(large: Large, progress: impl FnMut(Progress) + Send + 'static) -> LargeResult {
     assert!(large.owners >= 3 && large.nodes >= large.owners, "three owners at least: {large:?}");
-    let config = starling_world::Config {
-        seed: large.seed,
-        wall_start_ms: WALL_START_MS,
-        keep_trace: Keep::Kinds(KINDS),
-    };
+    let config = nodes::world(large.seed, KINDS);
     let finished = starling_world::run(config, drive(large, progress));
     let Observed { served, gossip_bytes } = finished.output;
     let beliefs = beliefs(large, &finished.trace);
@@ -148,64 +141,31 @@ async fn drive(large: Large, mut progress: impl FnMut(Progress) + Send + 'static
         ..LinkSpec::default()
     });
     let counters = Arc::new(NodeCounters::default());
-    // Machines are numbered as they are added. The harness has 0, so machine and node numbers are
-    // equal.
-    let nodes: Vec<NodeNo> = (1..=large.nodes).map(NodeNo).collect();
-    let machines: Vec<MachineId> =
-        nodes.iter().map(|node| machine::add(&node.to_string(), address(*node))).collect();
+    let machines = nodes::add_machines(large.nodes);
     let observer = machine::add("observer", observer_address());
-    for (node, at) in nodes.iter().zip(&machines) {
-        let counters = Arc::clone(&counters);
-        let config = config(large, *node);
+    for (node, at) in (1..).zip(&machines) {
+        let (config, counters) = (nodes::founded("large", node, large.owners), counters.clone());
         machine::start(*at, move || run_node(config, counters));
     }
     for seconds in 1..=large.seconds {
         time::sleep(Duration::from_secs(1)).await;
         progress(Progress { seconds, ready: counters.ready.load(Ordering::Relaxed) });
     }
-    let (answer, answered) = oneshot::channel();
-    machine::start(observer, move || async move {
-        // Sending cannot fail: the harness waits for the answer below.
-        answer.send(write_and_read(large).await).ok();
-    });
-    let served = answered.await.expect("the observer's machine is never stopped");
+    let served = start_on(observer, write_and_read(large)).await;
+    let served = served.expect("the observer's machine is never stopped");
     machines.iter().for_each(|at| machine::ask_to_stop(*at));
     time::sleep(Duration::from_millis(1)).await;
     let sent = counters.gossip_bytes.load(Ordering::Relaxed);
     Observed { served, gossip_bytes: sent / (u64::from(large.nodes) * large.seconds.max(1)) }
 }
 
-/// Runs one node until it is asked to stop. It does not leave the cluster, since the measurement is
-/// over.
 async fn run_node(config: Config, counters: Arc<NodeCounters>) {
-    let name = config.node.clone();
-    let node = match Node::start(config).await {
-        Ok(node) => node,
-        Err(error) => panic!("{name} cannot start: {error}"),
+    let note_ready = || {
+        trace::add(operator::NodeReady.pack());
+        counters.ready.fetch_add(1, Ordering::Relaxed);
     };
-    trace::add(operator::NodeReady.pack());
-    counters.ready.fetch_add(1, Ordering::Relaxed);
-    // Signals cannot fail in the simulated world.
-    signal::shutdown().await.ok();
+    let node = nodes::serve(config, note_ready).await;
     counters.gossip_bytes.fetch_add(node.app().gossip.counters().sent_bytes, Ordering::Relaxed);
-}
-
-/// The configuration of a node, with three seeds and a founded ring.
-fn config(large: Large, node: NodeNo) -> Config {
-    let at = |node: u32, port: u16| SocketAddr::new(address(NodeNo(node)), port).to_string();
-    let mut config = default_config("large", node, Vec::new());
-    config.data = "/data".into();
-    // Simulated disks are kept in memory.
-    config.storage.reserve_bytes = 0;
-    config.http = at(node.0, HTTP_PORT);
-    config.rpc = at(node.0, RPC_PORT);
-    config.advertise = Advertise { rpc: config.rpc.clone(), http: config.http.clone() };
-    config.seeds = (1..=3).map(|seed| at(seed, RPC_PORT)).collect();
-    config.founders = (1..=large.owners).map(|owner| NodeNo(owner).to_string()).collect();
-    if node.0 > large.owners {
-        config.vnodes = 0;
-    }
-    config
 }
 
 /// Writes a key through the last node, and reads it through the one in the middle.
@@ -225,7 +185,7 @@ async fn write_and_read(large: Large) -> Result<(), String> {
 }
 
 async fn ask(node: u32, request: Request) -> Result<Response, String> {
-    let mut client = Client::new(SocketAddr::new(address(NodeNo(node)), HTTP_PORT));
+    let mut client = nodes::client(node);
     let limit = time::now() + Duration::from_secs(5);
     client.send(request, limit).await.map_err(|error| format!("n{node} does not answer: {error}"))
 }

@@ -17,6 +17,8 @@
 pub mod detectors;
 #[cfg(madsim)]
 pub mod large;
+#[cfg(madsim)]
+mod nodes;
 pub mod quality;
 #[cfg(madsim)]
 pub mod regions;

@@ -10,23 +10,23 @@
 //! The delays between regions are round trips that were measured between those of AWS. A second row
 //! loses one packet of a hundred on the way.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
 use starling::client::{Client, Request, kv_target};
 use starling::config::{Config, Member};
+use starling_harness::run::start_on;
 use starling_world::link::{self, LinkSpec};
-use starling_world::trace::{self, Event, Keep};
+use starling_world::trace::{self, Event};
 use starling_world::{machine, task, time};
-use tokio::sync::oneshot;
 
-use super::staleness::{Staleness, ask, run_node};
+use super::nodes;
+use super::staleness::{Staleness, ask};
 use crate::events::operator::MeasureBegun;
 use crate::events::world::{Label, PacketSent};
 use crate::machine::NodeNo;
-use crate::run::cluster::{HTTP_PORT, RPC_PORT, address, observer_address};
-use crate::run::{WALL_START_MS, default_config};
+use crate::run::cluster::{HTTP_PORT, RPC_PORT, observer_address};
+use crate::run::default_config;
 
 /// Two regions, and the way between them.
 #[derive(Clone, Copy, Debug)]
@@ -76,11 +76,7 @@ pub struct Measured {
 /// # Errors
 /// Says why a request failed, or that a write was never seen.
 pub fn run(asked: Staleness, distance: Distance) -> Result<Measured, String> {
-    let config = starling_world::Config {
-        seed: asked.seed,
-        wall_start_ms: WALL_START_MS,
-        keep_trace: Keep::Kinds(&[MeasureBegun::NAME, PacketSent::NAME]),
-    };
+    let config = nodes::world(asked.seed, &[MeasureBegun::NAME, PacketSent::NAME]);
     let finished = starling_world::run(config, drive(asked, distance));
     let Times { ages, puts } = finished.output?;
     let sent = finished.trace.events().skip_while(|event| event.kind != MeasureBegun::NAME);
@@ -113,9 +109,7 @@ fn half_and_most(mut times: Vec<u64>) -> (u64, u64) {
 }
 
 async fn drive(asked: Staleness, distance: Distance) -> Result<Times, String> {
-    let nodes: Vec<NodeNo> = (1..=2 * EACH).map(NodeNo).collect();
-    let machines: Vec<_> =
-        nodes.iter().map(|node| machine::add(&node.to_string(), address(*node))).collect();
+    let machines = nodes::add_machines(2 * EACH);
     let one_way = Duration::from_micros(distance.round_trip_us / 2);
     let wide = LinkSpec {
         delay_min: one_way,
@@ -123,54 +117,47 @@ async fn drive(asked: Staleness, distance: Distance) -> Result<Times, String> {
         loss: distance.loss,
         ..LinkSpec::default()
     };
-    for (from, from_machine) in nodes.iter().zip(&machines) {
-        for (to, to_machine) in nodes.iter().zip(&machines) {
-            if datacenter(*from) != datacenter(*to) {
+    for (from, from_machine) in (1..).zip(&machines) {
+        for (to, to_machine) in (1..).zip(&machines) {
+            if datacenter(NodeNo(from)) != datacenter(NodeNo(to)) {
                 link::set(*from_machine, *to_machine, wide);
             }
         }
     }
-    for (node, at) in nodes.iter().zip(&machines) {
-        let config = config(*node, &nodes);
-        machine::start(*at, move || run_node(config));
+    for (node, at) in (1..).zip(&machines) {
+        let config = config(NodeNo(node));
+        machine::start(*at, move || nodes::serve(config, || {}));
     }
     time::sleep(Duration::from_secs(10)).await;
-    let (answer, answered) = oneshot::channel();
-    machine::start(machine::add("observer", observer_address()), move || async move {
-        // Sending cannot fail: the harness waits for the answer below.
-        answer.send(measure(asked, one_way / 50).await).ok();
-    });
-    answered.await.expect("the observer's machine is never stopped")
+    let times =
+        start_on(machine::add("observer", observer_address()), measure(asked, one_way / 50));
+    times.await.expect("the observer's machine is never stopped")
 }
 
 fn datacenter(node: NodeNo) -> &'static str {
     if node.0 <= EACH { "here" } else { "there" }
 }
 
-fn config(node: NodeNo, nodes: &[NodeNo]) -> Config {
-    let member = |node: &NodeNo| {
-        let at = |port| SocketAddr::new(address(*node), port).to_string();
+fn config(node: NodeNo) -> Config {
+    let member = |node: NodeNo| {
+        let at = |port| nodes::at(node.0, port).to_string();
         let mut member = Member::new(&node.to_string(), at(RPC_PORT), at(HTTP_PORT));
-        member.datacenter = datacenter(*node).to_owned();
+        member.datacenter = datacenter(node).to_owned();
         member
     };
-    let mut config = default_config("regions", node, nodes.iter().map(member).collect());
-    config.data = "/data".into();
-    // Simulated disks are kept in memory.
-    config.storage.reserve_bytes = 0;
-    config
+    let members = (1..=2 * EACH).map(NodeNo).map(member).collect();
+    nodes::on_disk(default_config("regions", node, members))
 }
 
 /// Writes and reads keys, with `pause` between two reads.
 async fn measure(asked: Staleness, pause: Duration) -> Result<Times, String> {
-    let client = |node| Client::new(SocketAddr::new(address(NodeNo(node)), HTTP_PORT));
-    let mut here = client(1);
+    let mut here = nodes::client(1);
     let value = Bytes::from(format!("\"{}\"", "x".repeat(VALUE_BYTES - 2)));
     let (mut ages, mut puts) = (Vec::new(), Vec::new());
     trace::add(MeasureBegun.pack());
     for write in 0..asked.writes {
         let key = write.to_string();
-        let there = client(EACH + 1 + write % EACH);
+        let there = nodes::client(EACH + 1 + write % EACH);
         let seen = task::spawn(first_seen(there, key.clone(), pause));
         let put = Request::put(kv_target("b", &key, &[]), value.clone());
         let put_at = time::now();

@@ -14,23 +14,18 @@
 //! proxies". A replica answers a read with R=1 from its own data. That is faster, and more often
 //! stale.
 
-use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use bytes::Bytes;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
 use starling::client::{Client, Request, kv_target};
-use starling::config::{Advertise, Config};
-use starling::node::Node;
+use starling_harness::run::start_on;
 use starling_world::link::{self, LinkSpec};
-use starling_world::trace::Keep;
-use starling_world::{machine, signal, time};
-use tokio::sync::oneshot;
+use starling_world::{machine, time};
 
-use crate::machine::NodeNo;
-use crate::run::cluster::{HTTP_PORT, RPC_PORT, address, observer_address};
-use crate::run::{WALL_START_MS, default_config};
+use super::nodes;
+use crate::run::cluster::observer_address;
 
 /// Times from an ack to the read, in microseconds.
 pub const PAUSES_US: [u64; 5] = [0, 500, 1_000, 2_000, 5_000];
@@ -100,11 +95,7 @@ pub struct Measured {
 /// # Errors
 /// Says why a request failed. Without faults, none should.
 pub fn run(asked: Staleness) -> Result<Measured, String> {
-    let config = starling_world::Config {
-        seed: asked.seed,
-        wall_start_ms: WALL_START_MS,
-        keep_trace: Keep::Kinds(&[]),
-    };
+    let config = nodes::world(asked.seed, &[]);
     starling_world::run(config, drive(asked)).output
 }
 
@@ -115,9 +106,7 @@ async fn drive(asked: Staleness) -> Result<Measured, String> {
         delay_max: observer_delay,
         ..LinkSpec::default()
     });
-    let nodes: Vec<NodeNo> = (1..=NODES).map(NodeNo).collect();
-    let machines: Vec<_> =
-        nodes.iter().map(|node| machine::add(&node.to_string(), address(*node))).collect();
+    let machines = nodes::add_machines(NODES);
     let quantiles = lnkd_ssd();
     for from in &machines {
         for to in machines.iter().filter(|to| *to != from) {
@@ -130,52 +119,16 @@ async fn drive(asked: Staleness) -> Result<Measured, String> {
         }
     }
     let observer = machine::add("observer", observer_address());
-    for (node, at) in nodes.iter().zip(&machines) {
-        let config = config(*node);
-        machine::start(*at, move || run_node(config));
+    for (node, at) in (1..).zip(&machines) {
+        let config = nodes::founded("staleness", node, OWNERS);
+        machine::start(*at, move || nodes::serve(config, || {}));
     }
     time::sleep(Duration::from_secs(10)).await;
-    let (answer, answered) = oneshot::channel();
-    machine::start(observer, move || async move {
-        // Sending cannot fail: the harness waits for the answer below.
-        answer.send(measure(asked).await).ok();
-    });
-    answered.await.expect("the observer's machine is never stopped")
-}
-
-/// Runs a node until its machine stops it.
-pub(super) async fn run_node(config: Config) {
-    let name = config.node.clone();
-    let node = match Node::start(config).await {
-        Ok(node) => node,
-        Err(error) => panic!("{name} cannot start: {error}"),
-    };
-    // Signals cannot fail in the simulated world.
-    signal::shutdown().await.ok();
-    drop(node);
-}
-
-fn config(node: NodeNo) -> Config {
-    let at = |node: u32, port: u16| SocketAddr::new(address(NodeNo(node)), port).to_string();
-    let mut config = default_config("staleness", node, Vec::new());
-    config.data = "/data".into();
-    // Simulated disks are kept in memory.
-    config.storage.reserve_bytes = 0;
-    config.http = at(node.0, HTTP_PORT);
-    config.rpc = at(node.0, RPC_PORT);
-    config.advertise = Advertise { rpc: config.rpc.clone(), http: config.http.clone() };
-    config.seeds = (1..=OWNERS).map(|seed| at(seed, RPC_PORT)).collect();
-    if node.0 > OWNERS {
-        config.vnodes = 0;
-    }
-    config.founders = (1..=OWNERS).map(|owner| NodeNo(owner).to_string()).collect();
-    config
+    start_on(observer, measure(asked)).await.expect("the observer's machine is never stopped")
 }
 
 async fn measure(asked: Staleness) -> Result<Measured, String> {
-    let mut clients: Vec<Client> = (1..=NODES)
-        .map(|node| Client::new(SocketAddr::new(address(NodeNo(node)), HTTP_PORT)))
-        .collect();
+    let mut clients: Vec<Client> = (1..=NODES).map(nodes::client).collect();
     let mut dice = rand_chacha::ChaCha8Rng::seed_from_u64(asked.seed);
     let mut measured = Measured::default();
     for (number, row) in ROWS.iter().enumerate() {
@@ -228,12 +181,10 @@ pub(super) async fn ask(
 
 /// Quantiles of LNKD-SSD in nanoseconds, computed once for the process.
 fn lnkd_ssd() -> &'static [u64] {
-    static TABLE: Mutex<Option<&'static [u64]>> = Mutex::new(None);
-    let mut table = TABLE.lock().unwrap_or_else(PoisonError::into_inner);
-    table.get_or_insert_with(|| {
-        let steps = (0..=STEPS).map(|step| quantile_us(step as f64 / STEPS as f64) * 1_000);
-        Box::leak(steps.collect::<Vec<u64>>().into_boxed_slice())
-    })
+    static TABLE: LazyLock<Vec<u64>> = LazyLock::new(|| {
+        (0..=STEPS).map(|step| quantile_us(step as f64 / STEPS as f64) * 1_000).collect()
+    });
+    &TABLE
 }
 
 /// Quantile of LNKD-SSD in whole microseconds. Finer values would differ between platforms in the
