@@ -259,7 +259,7 @@ pub struct Asked {
     pub listed: bool,
     /// How long a GET waits for a write that its token does not cover; 0: not at all. For the
     /// listing of a whole bucket: the longest time of all its pages.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "starling_harness::plan::is_default")]
     pub waits_ns: u64,
     /// Why the contract refuses the request; `None`: it is valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -271,11 +271,6 @@ impl Asked {
     pub const fn lists_bucket(&self) -> bool {
         self.listed && self.waits_ns > 0
     }
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde asks for a reference")]
-const fn is_zero(number: &u64) -> bool {
-    *number == 0
 }
 
 /// What is wrong with a request.

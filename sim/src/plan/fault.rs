@@ -42,7 +42,7 @@ pub struct Trigger {
     /// The number of the event, from 1.
     pub count: u64,
     /// The delay after the event, in simulated microseconds.
-    #[serde(default, skip_serializing_if = "super::is_zero_u64")]
+    #[serde(default, skip_serializing_if = "super::is_default")]
     pub after_us: u64,
 }
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
+use starling_harness::plan::Header;
 use starling_harness::plan::text::{self, field, lines, object};
 use starling_harness::plan::{Fault, Plan as _};
 
@@ -33,6 +34,27 @@ const MAIN_FIELDS: [&str; 16] = [
     "faults",
     "operations",
 ];
+
+/// Says what is impossible in the fields that all kinds of plan have.
+pub(super) fn check_preamble(
+    version: u32,
+    header: &Header,
+    rare: &[String],
+) -> Result<(), PlanError> {
+    if version != super::VERSION {
+        return Err(PlanError::Version(version));
+    }
+    let names = header.mutant.iter().chain(&header.guards.mutant);
+    for name in names.flat_map(|names| names.split(',')) {
+        mutants::find(name).map_err(PlanError::Contradiction)?;
+    }
+    match rare.iter().find(|name| !events::RARE.contains(&name.as_str())) {
+        Some(name) => Err(PlanError::Contradiction(format!(
+            "the node has no rare path or knob {name:?}: see node/domain/src/event/rare.rs"
+        ))),
+        None => Ok(()),
+    }
+}
 
 impl ClusterPlan {
     /// Reads a plan file and checks that it can run.
@@ -87,24 +109,13 @@ impl ClusterPlan {
 
     /// Says what is impossible in the plan.
     pub(crate) fn check(&self) -> Result<(), PlanError> {
-        if self.version != super::VERSION {
-            return Err(PlanError::Version(self.version));
-        }
+        check_preamble(self.version, &self.header(), &self.rare)?;
         let checked = self.check_main_fields().and_then(|()| self.check_options());
         checked.map_err(PlanError::Contradiction)
     }
 
     fn check_main_fields(&self) -> Result<(), String> {
-        if let Some(mutant) = &self.guards.mutant {
-            mutants::find(mutant)?;
-        }
         let settings = &self.settings;
-        for mutant in self.mutant.iter().flat_map(|names| names.split(',')) {
-            mutants::find(mutant)?;
-        }
-        if let Some(name) = self.rare.iter().find(|name| !events::RARE.contains(&name.as_str())) {
-            return Err(format!("the node has no rare path \"{name}\": see sim/src/events.rs"));
-        }
         if self.nodes.is_empty() || self.clients.is_empty() {
             return Err("it needs a node and a client".to_owned());
         }

@@ -11,7 +11,6 @@ use starling_harness::plan::{self as common, Cause, Guards, Header, Place, Stage
 use super::{Expect, Length, PlanError, VERSION};
 use crate::dice::{Dice, Die};
 use crate::machine::NodeNo;
-use crate::{events, mutants};
 
 /// A cluster of storage nodes and one proxy, its clients, and what is to be checked.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -204,21 +203,12 @@ impl LoadPlan {
     /// Reads a plan file and checks that it can run.
     pub(crate) fn from_json(text: &str) -> Result<Self, PlanError> {
         let plan: Self = serde_json::from_str(text)?;
-        if plan.version != VERSION {
-            return Err(PlanError::Version(plan.version));
-        }
+        super::json::check_preamble(plan.version, &common::Plan::header(&plan), &plan.rare)?;
         plan.check().map_err(PlanError::Contradiction)?;
         Ok(plan)
     }
 
     fn check(&self) -> Result<(), String> {
-        let names = self.mutant.iter().chain(&self.guards.mutant);
-        for name in names.flat_map(|names| names.split(',')) {
-            mutants::find(name)?;
-        }
-        if let Some(name) = self.rare.iter().find(|name| !events::RARE.contains(&name.as_str())) {
-            return Err(format!("the node has no knob {name:?}: see node/domain/src/knob.rs"));
-        }
         check_range("storage_nodes", self.storage_nodes.into(), 3..=9)?;
         check_range("clients", self.load.clients.into(), 1..=16)?;
         check_range("pause_ms", self.load.pause_ms, 1..=1_000)?;

@@ -41,6 +41,7 @@ mod ring;
 mod tests;
 
 use serde::{Deserialize, Serialize};
+use starling_harness::plan::is_default;
 
 pub use crate::deprecated::plan::{Fault, Plan, Scenario, draw, draw_for};
 pub(crate) use cluster::ClusterPlan;
@@ -69,13 +70,13 @@ pub struct NodePlan {
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub datacenter: u32,
     /// The error of its clock, in millionths.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub drift_ppm: i64,
     /// True: it owns no data and only coordinates.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub proxy: bool,
     /// True: it starts outside the ring, and may join.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub spare: bool,
 }
 
@@ -284,21 +285,6 @@ impl Settings {
     pub fn count(&self, level: Level) -> u32 {
         level.count(self.replicas)
     }
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes fields by reference")]
-const fn is_zero(n: &i64) -> bool {
-    *n == 0
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes fields by reference")]
-const fn is_false(flag: &bool) -> bool {
-    !*flag
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes fields by reference")]
-const fn is_zero_u64(n: &u64) -> bool {
-    *n == 0
 }
 
 const fn one() -> u32 {

@@ -7,7 +7,6 @@ use starling_harness::plan::{self as common, Cause, Guards, Header, Stage};
 
 use super::{Expect, Length, PlanError, VERSION};
 use crate::dice::Dice;
-use crate::{events, mutants};
 
 const MEMBERS_MAX: usize = 50;
 const EPISODES_MAX: usize = 1_000;
@@ -78,21 +77,12 @@ impl ProtocolPlan {
     /// Reads a plan file and checks that it can run.
     pub(crate) fn from_json(text: &str) -> Result<Self, PlanError> {
         let plan: Self = serde_json::from_str(text)?;
-        if plan.version != VERSION {
-            return Err(PlanError::Version(plan.version));
-        }
+        super::json::check_preamble(plan.version, &common::Plan::header(&plan), &plan.rare)?;
         plan.check().map_err(PlanError::Contradiction)?;
         Ok(plan)
     }
 
     fn check(&self) -> Result<(), String> {
-        let names = self.mutant.iter().chain(&self.guards.mutant);
-        for name in names.flat_map(|names| names.split(',')) {
-            mutants::find(name)?;
-        }
-        if let Some(name) = self.rare.iter().find(|name| !events::RARE.contains(&name.as_str())) {
-            return Err(format!("the node has no knob {name:?}: see node/domain/src/knob.rs"));
-        }
         if !(2..=MEMBERS_MAX).contains(&self.members) {
             return Err(format!("`members` is {}: use 2 to {MEMBERS_MAX}", self.members));
         }

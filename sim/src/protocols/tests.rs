@@ -60,7 +60,7 @@ fn an_impossible_plan_is_refused_by_name() {
         (r#""protocol":"paxos","members":3"#, "unknown variant `paxos`"),
         (r#""protocol":"gossip","members":1"#, "use 2 to 50"),
         (r#""protocol":"gossip","members":51"#, "use 2 to 50"),
-        (r#""protocol":"gossip","members":3,"rare":["x"]"#, "no knob \"x\""),
+        (r#""protocol":"gossip","members":3,"rare":["x"]"#, "or knob \"x\""),
         (r#""protocol":"gossip","members":3,"mutant":"x""#, "no mutant \"x\""),
         (r#""protocol":"gossip","members":3,"faults":[]"#, "unknown field `faults`"),
         (r#""protocol":"gossip","members":3,"#, "trailing comma"),

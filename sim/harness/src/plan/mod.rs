@@ -322,6 +322,7 @@ pub(crate) fn in_words(plan: &impl Plan, fault: &Fault<Cause>) -> String {
 }
 
 /// True for a field that a plan file leaves out.
-pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+#[doc(hidden)]
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
