@@ -44,6 +44,11 @@ impl<S: Subject> Runner<'_, S> {
         (report, lines.unwrap_or_default())
     }
 
+    /// The options of a sweep that runs all its cases, `jobs` at once.
+    pub(crate) const fn options(&self, jobs: usize) -> Options {
+        Options { jobs, time_budget: None, case_limit: self.limit, keep_going: true }
+    }
+
     pub(crate) fn before_runs(&self, plan: &S::Plan) {
         self.subject.before_runs(&|| plan.clone(), self.limit);
     }
@@ -76,7 +81,7 @@ impl<S: Subject> Runner<'_, S> {
         jobs: usize,
     ) -> Result<Vec<Report>, SearchError> {
         plans.iter().for_each(|plan| self.before_runs(plan));
-        let options = Options { jobs, time_budget: None, case_limit: self.limit, keep_going: true };
+        let options = self.options(jobs);
         let mut reports: Vec<Option<Report>> = plans.iter().map(|_| None).collect();
         let run = |place: &usize| {
             sweep::mute();

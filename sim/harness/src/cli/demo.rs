@@ -53,8 +53,7 @@ impl<S: Subject> Cli<'_, S> {
         let name = Some(mutant.name.to_owned());
         let plan_of = |seed| self.subject.draw(seed).with(|header| header.mutant.clone_from(&name));
         // One run at a time, so that every machine finds the same seed.
-        let options =
-            Options { jobs: 1, time_budget: None, case_limit: self.run_limit, keep_going: false };
+        let options = Options { keep_going: false, ..self.runner().options(1) };
         let run = |seed: &u64| self.runner().run(&plan_of(*seed), Keeping::Nothing).0;
         let mut failing = None;
         let ended = |seed: &u64, report: &Report| {

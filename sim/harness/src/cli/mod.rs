@@ -38,6 +38,8 @@ use crate::plan::{Plan as _, PlanError};
 use crate::report::Verdict;
 use crate::runner::{Runner, SearchError};
 use crate::subject::Subject;
+use crate::summary::findings::FailedRun;
+use crate::sweep::Options;
 
 pub use crate::text::WRONG_BUILD;
 #[doc(hidden)]
@@ -185,6 +187,15 @@ impl<'a, S: Subject> Cli<'a, S> {
         Runner { subject: self.subject, limit: self.run_limit }
     }
 
+    /// The options of a sweep that goes on after a failure.
+    fn options(
+        &self,
+        wanted_jobs: Option<usize>,
+        time_budget: Option<std::time::Duration>,
+    ) -> Options {
+        Options { time_budget, ..self.runner().options(jobs(wanted_jobs)) }
+    }
+
     fn dispatch(&self, command: Command<S::Flags>) -> Result<u8, CommandError> {
         if !cfg!(madsim) && !matches!(command, Command::Plan { .. }) {
             return Err(CommandError::WrongBuild);
@@ -247,6 +258,13 @@ impl<'a, S: Subject> Cli<'a, S> {
             return Ok(());
         }
         names.split(',').try_for_each(|name| self.mutant(name).map(drop))
+    }
+
+    /// The failure of a whole `command`. Without it, the files for CI would show a green search.
+    fn failed_search(&self, command: &str, why: String) -> FailedRun {
+        let (run, again) = (command.to_owned(), self.program.line(&[command]));
+        let report = crate::report::Report::broken(Verdict::Harness, why);
+        FailedRun { run, plan: PathBuf::new(), again, report, needs: None }
     }
 
     /// The command that replays the plan in `file`.

@@ -3,7 +3,6 @@
 use std::cell::RefCell;
 
 use super::arguments::MutantArguments;
-use super::sweep::jobs;
 use super::{Cli, CommandError};
 use crate::catalog::Mutant;
 use crate::mutants::search::{Search, Source};
@@ -11,7 +10,6 @@ use crate::mutants::{Hunt, Table};
 use crate::output;
 use crate::report::Verdict;
 use crate::subject::Subject;
-use crate::sweep::Options;
 
 impl<S: Subject> Cli<'_, S> {
     /// Looks for the mutants that `arguments` name, and prints the table.
@@ -31,12 +29,7 @@ impl<S: Subject> Cli<'_, S> {
             },
             hunts: RefCell::new(self.chosen(arguments)?.into_iter().map(Hunt::new).collect()),
             sources: self.sources(arguments)?,
-            options: Options {
-                jobs: jobs(arguments.jobs),
-                time_budget: arguments.time_budget,
-                case_limit: self.run_limit,
-                keep_going: true,
-            },
+            options: self.options(arguments.jobs, arguments.time_budget),
             status: RefCell::default(),
         };
         let failing = search.run()?;

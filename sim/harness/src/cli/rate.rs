@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::arguments::ReplayArguments;
-use super::sweep::{jobs, status_line};
+use super::sweep::status_line;
 use super::{Cli, CommandError};
 use crate::output::{self, Status};
 use crate::plan::Plan as _;
@@ -18,7 +18,7 @@ use crate::subject::{Keeping, Subject};
 use crate::summary::Summary;
 use crate::summary::findings::{FailedRun, Findings};
 use crate::summary::tolerated::{KnownFailure, Tolerated};
-use crate::sweep::{self, Options};
+use crate::sweep::{self};
 
 /// The time in which other schedules may begin, unless the user names one.
 pub(super) const SCHEDULES_BUDGET: Duration = Duration::from_secs(60);
@@ -67,12 +67,7 @@ impl<S: Subject> Cli<'_, S> {
     /// Runs the faults and operations of `plan` with each of the seeds.
     pub(super) fn rate(&self, plan: &S::Plan, reruns: Reruns<'_>) -> Result<u8, CommandError> {
         let Reruns { what, seeds, time_budget, .. } = reruns;
-        let options = Options {
-            jobs: jobs(reruns.jobs),
-            time_budget,
-            case_limit: self.run_limit,
-            keep_going: true,
-        };
+        let options = self.options(reruns.jobs, time_budget);
         let name = Path::new(what).file_stem().unwrap_or_default().to_string_lossy();
         let with_seed = |seed: u64| plan.clone().reseeded(seed);
         let (mut findings, mut summary) = (Findings::default(), Summary::default());

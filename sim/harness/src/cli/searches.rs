@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::arguments::{ExploreArguments, Shard};
 use super::case::{Case, OtherSeed};
-use super::sweep::{Demands, jobs};
+use super::sweep::Demands;
 use super::{Cli, CommandError};
 use crate::output;
 use crate::subject::{Search, Subject};
@@ -75,10 +75,8 @@ impl<'a, S: Subject> Cli<'a, S> {
         let mutant = arguments.mutant.as_deref();
         let case = |seed| vec![Case::Other(OtherSeed { search, seed, mutant, is_extra: false })];
         let options = Options {
-            jobs: jobs(arguments.jobs),
-            time_budget: arguments.time_budget,
-            case_limit: self.run_limit,
             keep_going: !arguments.fail_fast,
+            ..self.options(arguments.jobs, arguments.time_budget)
         };
         let outputs = arguments.outputs();
         Ok(self.go(seeds.map(case), total, options, &outputs, &Demands::NONE)?.exit_code())

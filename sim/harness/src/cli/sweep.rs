@@ -1,6 +1,6 @@
 //! The commands `sweep` and `corpus`.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::arguments::{OutputArguments, Shard, SweepArguments};
@@ -71,10 +71,8 @@ impl<S: Subject> Cli<'_, S> {
             output::line(&format!("impossible {sentence}"));
         }
         let options = Options {
-            jobs: jobs(arguments.jobs),
-            time_budget: arguments.time_budget,
-            case_limit: self.run_limit,
             keep_going: arguments.keep_going,
+            ..self.options(arguments.jobs, arguments.time_budget)
         };
         let planted =
             |plan: S::Plan| plan.with(|header| header.mutant.clone_from(&arguments.mutant));
@@ -143,12 +141,7 @@ impl<S: Subject> Cli<'_, S> {
             "plans      {all}: {mutants} guard a mutant, {events} only events, {nothing} nothing"
         ));
         let cases = self.cases_of(corpus, jobs(wanted_jobs))?;
-        let options = Options {
-            jobs: jobs(wanted_jobs),
-            time_budget: None,
-            case_limit: self.run_limit,
-            keep_going: true,
-        };
+        let options = self.options(wanted_jobs, None);
         let total = cases.len() as u64;
         let groups = cases.into_iter().map(|case| vec![case]);
         Ok(self.go(groups, total, options, outputs, &Demands::NONE)?.exit_code())
@@ -246,8 +239,8 @@ impl<S: Subject> Cli<'_, S> {
             summary.digests().iter().for_each(|line| output::line(line));
         }
         findings.digest = summary.digest();
-        self.repeat_groups(&mut findings, options)?;
-        self.try_milder(&mut findings, options)?;
+        self.repeat_groups(&mut findings, options.jobs)?;
+        self.try_milder(&mut findings, options.jobs)?;
         if outputs.minimize {
             self.minimize_groups(&mut findings, options.jobs, &folder)?;
         }
@@ -259,16 +252,7 @@ impl<S: Subject> Cli<'_, S> {
             _ => (demands.missed)(&summary, &of_mild),
         };
         if !missed.is_empty() {
-            // Else the files for CI would show a green sweep.
-            let report = Report::broken(Verdict::Harness, missed.join("\n"));
-            let (run, again) = ("sweep".to_owned(), self.program.line(&["sweep"]));
-            findings.failed.push(FailedRun {
-                run,
-                plan: PathBuf::new(),
-                again,
-                report,
-                needs: None,
-            });
+            findings.failed.push(self.failed_search("sweep", missed.join("\n")));
         }
         let mut remarks = String::new();
         if findings.failed.is_empty() {
@@ -308,7 +292,7 @@ impl<S: Subject> Cli<'_, S> {
     pub(super) fn repeat_groups(
         &self,
         findings: &mut Findings,
-        options: Options,
+        jobs: usize,
     ) -> Result<(), CommandError> {
         let mut cases = Vec::new();
         for at in findings.groups().iter().map(|runs| runs[0]).take(MINIMIZED_MAX) {
@@ -330,14 +314,14 @@ impl<S: Subject> Cli<'_, S> {
                 report.stays_whole = true;
             }
         };
-        let options = Options { time_budget: None, keep_going: true, ..options };
+        let options = self.runner().options(jobs);
         let run = |(_, plan): &(_, S::Plan)| self.runner().run(plan, Keeping::Nothing).0;
         sweep::sweep(cases, options, run, compare, |_| {}).map(drop).map_err(CommandError::System)
     }
 
     /// Says if the first failure of each group also occurs with a [milder](Subject::milder)
     /// setting.
-    fn try_milder(&self, findings: &mut Findings, options: Options) -> Result<(), CommandError> {
+    fn try_milder(&self, findings: &mut Findings, jobs: usize) -> Result<(), CommandError> {
         const RUNS: u64 = 8;
         for at in findings.groups().iter().map(|runs| runs[0]).take(MINIMIZED_MAX) {
             let FailedRun { run, plan, report, .. } = &mut findings.failed[at];
@@ -349,7 +333,7 @@ impl<S: Subject> Cli<'_, S> {
                 (0..RUNS).map(|more| plan.clone().reseeded(plan.header().seed.wrapping_add(more)));
             let mut failed = 0;
             let count = |_: &_, other: &Report| failed += u64::from(other.verdict != Verdict::Ok);
-            let options = Options { time_budget: None, keep_going: true, ..options };
+            let options = self.runner().options(jobs);
             sweep::sweep(
                 plans,
                 options,

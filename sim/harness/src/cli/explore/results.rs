@@ -28,7 +28,7 @@ use crate::subject::Subject;
 use crate::summary::Summary;
 use crate::summary::findings::{FailedRun, Findings, block};
 use crate::summary::tolerated::Tolerated;
-use crate::sweep::{Options, interrupt};
+use crate::sweep::interrupt;
 
 /// The most sentences of a group that are printed without `--verbose`.
 const SENTENCES_MAX: usize = 5;
@@ -262,25 +262,14 @@ impl<'a, S: Subject> Results<'a, S> {
         took: Duration,
     ) -> Result<Verdict, CommandError> {
         let jobs = crate::cli::jobs(self.arguments.jobs);
-        let options =
-            Options { jobs, time_budget: None, case_limit: self.cli.run_limit, keep_going: true };
         if !interrupt::has_come() {
-            self.cli.repeat_groups(&mut self.findings, options)?;
+            self.cli.repeat_groups(&mut self.findings, jobs)?;
         }
         let mut paragraphs = self.paragraphs(coverage);
         paragraphs.extend(self.known.lines().map(|line| format!("known      {line}")));
         if let Some(why) = untested(coverage) {
             paragraphs.push(format!("FAILED     {why}"));
-            // Else the file for CI would show a green search.
-            let report = Report::broken(Verdict::Harness, why.to_owned());
-            let (run, again) = ("explore".to_owned(), self.cli.program.line(&["explore"]));
-            self.findings.failed.push(FailedRun {
-                run,
-                plan: PathBuf::new(),
-                again,
-                report,
-                needs: None,
-            });
+            self.findings.failed.push(self.cli.failed_search("explore", why.to_owned()));
         }
         let mut summary = coverage.line(&self.gaps);
         if self.failures() > coverage.tally().failed {
