@@ -6,7 +6,6 @@ use starling_harness::report::{Report, Verdict};
 use starling_harness::subject::{Catalog, Keeping, Search, Subject};
 use starling_harness::sweep::{Checks, Figures};
 
-use crate::page::{self, Record};
 use crate::plan::any::AnyPlan;
 use crate::plan::load::LoadPlan;
 use crate::plan::protocol::ProtocolPlan;
@@ -97,34 +96,43 @@ impl Subject for Store {
         AnyPlan::from_json(text)
     }
 
+    #[cfg(madsim)]
     fn run(&self, plan: &AnyPlan, keeping: Keeping) -> (Report, Vec<String>) {
-        #[cfg(madsim)]
         match plan {
-            AnyPlan::Protocol(plan) => return protocols::run(plan, keeping),
-            AnyPlan::Load(plan) => return load::run(plan, keeping),
-            AnyPlan::Cluster(_) => {}
-        }
-        let plan = plan.cluster().expect(WRONG_BUILD);
-        match refusal(plan, Workload::Store) {
-            Some(refusal) => (refusal, Vec::new()),
-            None => self.run_keeping(plan, keeping),
+            AnyPlan::Protocol(plan) => protocols::run(plan, keeping),
+            AnyPlan::Load(plan) => load::run(plan, keeping),
+            AnyPlan::Cluster(plan) => {
+                if let Some(refusal) = refusal(plan, Workload::Store) {
+                    return (refusal, Vec::new());
+                }
+                let finished = run::run_version(plan, keeping.into(), self.before.as_ref());
+                (finished.report, finished.lines)
+            }
         }
     }
 
+    #[cfg(not(madsim))]
+    fn run(&self, _plan: &AnyPlan, _keeping: Keeping) -> (Report, Vec<String>) {
+        (Report::broken(Verdict::Harness, WRONG_BUILD.to_owned()), Vec::new())
+    }
+
+    #[cfg(not(madsim))]
     fn story(&self, plan: &AnyPlan) -> Story {
-        #[cfg(madsim)]
+        Story::new(plan, self.run(plan, Keeping::Trace).0, Vec::new())
+    }
+
+    #[cfg(madsim)]
+    fn story(&self, plan: &AnyPlan) -> Story {
         match plan {
-            AnyPlan::Protocol(plan) => return protocols::story(plan),
-            AnyPlan::Load(plan) => return load::story(plan),
-            AnyPlan::Cluster(_) => {}
+            AnyPlan::Protocol(plan) => protocols::story(plan),
+            AnyPlan::Load(plan) => load::story(plan),
+            AnyPlan::Cluster(plan) => match refusal(plan, Workload::Store) {
+                Some(refusal) => Story::new(plan, refusal, Vec::new()),
+                None => run::tell(plan, || {
+                    run::run_version(plan, run::Keeping::Trace, self.before.as_ref())
+                }),
+            },
         }
-        let plan = plan.cluster().expect(WRONG_BUILD);
-        let (report, record) = match refusal(plan, Workload::Store) {
-            Some(refusal) => (refusal, None),
-            None => self.record(plan),
-        };
-        let record = record.unwrap_or_else(|| Record::broken(report.clone().into()));
-        page::story(plan, report, &record)
     }
 
     fn adjust(&self, plan: &mut AnyPlan, flags: &StoreFlags) {
@@ -179,6 +187,7 @@ impl Subject for Store {
 /// Whose operations a plan has.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Workload {
+    #[cfg(madsim)]
     Store,
     /// Those of a [`System`](crate::system::System).
     Other,
@@ -197,49 +206,11 @@ pub(crate) fn refusal(plan: &ClusterPlan, workload: Workload) -> Option<Report> 
     Some(Report::broken(Verdict::Harness, why.to_owned()))
 }
 
-#[cfg(madsim)]
 impl Store {
     const fn is_mixed(&self) -> bool {
-        self.before.is_some()
-    }
-
-    fn run_keeping(&self, plan: &ClusterPlan, keeping: Keeping) -> (Report, Vec<String>) {
-        let ended = run::run_version(plan, keeping.into(), self.before.as_ref());
-        (ended.report, ended.lines)
-    }
-
-    fn record(&self, plan: &ClusterPlan) -> (Report, Option<Record>) {
-        let (report, remains) = starling_harness::sweep::guarded_with(|| {
-            let finished = run::run_version(plan, run::Keeping::Trace, self.before.as_ref());
-            (finished.report, finished.remains)
-        });
-        (report.clone(), remains.map(|remains| remains.record(report.into())))
-    }
-}
-
-/// Runs `seed`. The report says which events met.
-#[cfg(madsim)]
-pub(crate) fn noting_pairs(seed: u64) -> Report {
-    run::run_version(&ClusterPlan::draw(seed), run::Keeping::Pairs, None).report
-}
-
-/// There is no simulated world in this build, so every plan is refused.
-#[cfg(not(madsim))]
-impl Store {
-    const fn is_mixed(&self) -> bool {
+        #[cfg(madsim)]
+        return self.before.is_some();
+        #[cfg(not(madsim))]
         false
     }
-
-    fn run_keeping(&self, _plan: &ClusterPlan, _keeping: Keeping) -> (Report, Vec<String>) {
-        unreachable!("{WRONG_BUILD}")
-    }
-
-    fn record(&self, _plan: &ClusterPlan) -> (Report, Option<Record>) {
-        unreachable!("{WRONG_BUILD}")
-    }
-}
-
-#[cfg(not(madsim))]
-pub(crate) fn noting_pairs(seed: u64) -> Report {
-    Store::default().run(&AnyPlan::Cluster(ClusterPlan::draw(seed)), Keeping::Nothing).0
 }

@@ -8,7 +8,8 @@ use starling_harness::sweep::{self, Options, Progress};
 
 use crate::coverage::Coverage;
 use crate::output::{self, Status};
-use crate::subject::noting_pairs;
+use crate::plan::ClusterPlan;
+use crate::run::{Keeping, run_version};
 
 use super::{CommandError, CoverageArguments};
 
@@ -25,7 +26,9 @@ pub(super) fn coverage(arguments: &CoverageArguments) -> Result<u8, CommandError
     let status = std::cell::RefCell::new(Status::default());
     let mut coverage = Coverage::default();
     let mut failed = 0;
-    let run = |seed: &u64| sweep::guarded(|| noting_pairs(*seed));
+    let run = |seed: &u64| {
+        sweep::guarded(|| run_version(&ClusterPlan::draw(*seed), Keeping::Pairs, None).report)
+    };
     let ended = |seed: &u64, report: &Report| {
         if report.verdict != Verdict::Ok {
             failed += 1;

@@ -1,14 +1,12 @@
 //! `cargo sim crashes`: crashes the storage engine at every point; see `crate::crash`.
 
 use super::CrashArguments;
+use crate::crash::{Tally, explore};
+use crate::output::{self, Status};
+use crate::report::Verdict;
 
 /// Tries the seeds and prints the numbers. Goes on after a finding.
-#[cfg(madsim)]
 pub(super) fn crashes(arguments: &CrashArguments) -> u8 {
-    use crate::crash::{Tally, explore};
-    use crate::output::{self, Status};
-    use crate::report::Verdict;
-
     let (mut status, mut all, mut findings) = (Status::default(), Tally::default(), 0);
     for seed in arguments.seeds.clone() {
         match explore(seed) {
@@ -35,10 +33,4 @@ pub(super) fn crashes(arguments: &CrashArguments) -> u8 {
         all.second_crashes,
     ));
     if findings == 0 { Verdict::Ok.exit_code() } else { Verdict::Safety.exit_code() }
-}
-
-/// There is no simulated disk in this build. The caller has said so.
-#[cfg(not(madsim))]
-pub(super) fn crashes(_arguments: &CrashArguments) -> u8 {
-    crate::report::Verdict::Harness.exit_code()
 }

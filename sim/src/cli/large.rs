@@ -1,16 +1,14 @@
 //! `cargo sim large`: runs a thousand whole nodes at rest; see [`crate::measure::large`].
 
+use std::time::Instant;
+
 use super::LargeArguments;
+use crate::measure::large::{COMPLETE_WITHIN, Large, LargeResult, Progress, run};
+use crate::output::{self, Status};
+use crate::sweep::guarded;
 
 /// Runs the cluster, shows the progress, and prints the result.
-#[cfg(madsim)]
 pub(super) fn large(arguments: &LargeArguments) -> u8 {
-    use std::time::Instant;
-
-    use crate::measure::large::{COMPLETE_WITHIN, Large, LargeResult, Progress, run};
-    use crate::output::{self, Status};
-    use crate::sweep::guarded;
-
     let LargeArguments { nodes, owners, seconds, seed } = *arguments;
     let large = Large { seed, nodes, owners: owners.min(nodes), seconds };
     let started = Instant::now();
@@ -55,10 +53,4 @@ pub(super) fn large(arguments: &LargeArguments) -> u8 {
     }
     output::line(&report.line());
     report.verdict.exit_code()
-}
-
-/// There is no simulated world in this build. `dispatch` has said so.
-#[cfg(not(madsim))]
-pub(super) fn large(_: &LargeArguments) -> u8 {
-    crate::report::Verdict::Harness.exit_code()
 }

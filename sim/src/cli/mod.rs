@@ -4,12 +4,16 @@
 //! a panic or a run that did not end, 4 the harness itself (or the wrong build), 64 a wrong command
 //! line.
 
+#[cfg(madsim)]
 mod coverage;
+#[cfg(madsim)]
 mod crashes;
 mod detectors;
 mod import;
+#[cfg(madsim)]
 mod large;
 mod mixed;
+#[cfg(madsim)]
 mod staleness;
 
 use std::path::PathBuf;
@@ -176,11 +180,6 @@ pub fn main_mixed(
 }
 
 fn dispatch(command: Command) -> Result<u8, CommandError> {
-    let any_world =
-        matches!(command, Command::Common(_) | Command::Detectors(_) | Command::Import(_));
-    if !cfg!(madsim) && !any_world {
-        return Err(CommandError::WrongBuild);
-    }
     // The other commands measure, and a thousand nodes do much at one moment.
     #[cfg(madsim)]
     if matches!(command, Command::Common(_) | Command::Coverage(_)) {
@@ -188,13 +187,22 @@ fn dispatch(command: Command) -> Result<u8, CommandError> {
     }
     match command {
         Command::Common(command) => Ok(command.execute(&Store::default(), name())),
-        Command::Coverage(arguments) => coverage::coverage(&arguments),
-        Command::Crashes(arguments) => Ok(crashes::crashes(&arguments)),
-        Command::Large(arguments) => Ok(large::large(&arguments)),
-        Command::Staleness(arguments) => Ok(staleness::staleness(&arguments)),
         Command::Detectors(arguments) => Ok(detectors::detectors(&arguments)),
-        Command::Mixed(arguments) => mixed::mixed(&arguments),
         Command::Import(arguments) => import::run(&arguments),
+        Command::Mixed(arguments) if cfg!(madsim) => mixed::mixed(&arguments),
+        Command::Mixed(_) => Err(CommandError::WrongBuild),
+        #[cfg(madsim)]
+        Command::Coverage(arguments) => coverage::coverage(&arguments),
+        #[cfg(madsim)]
+        Command::Crashes(arguments) => Ok(crashes::crashes(&arguments)),
+        #[cfg(madsim)]
+        Command::Large(arguments) => Ok(large::large(&arguments)),
+        #[cfg(madsim)]
+        Command::Staleness(arguments) => Ok(staleness::staleness(&arguments)),
+        #[cfg(not(madsim))]
+        Command::Coverage(_) | Command::Crashes(_) | Command::Large(_) | Command::Staleness(_) => {
+            Err(CommandError::WrongBuild)
+        }
     }
 }
 

@@ -3,7 +3,6 @@
 
 use super::StalenessArguments;
 
-#[cfg(madsim)]
 use crate::{
     measure::regions::{self, DISTANCES, Measured},
     measure::staleness::{self, PAUSES_US, ROWS, Staleness},
@@ -12,7 +11,6 @@ use crate::{
 };
 
 /// Runs the measurements and prints their tables.
-#[cfg(madsim)]
 pub(super) fn staleness(arguments: &StalenessArguments) -> u8 {
     let StalenessArguments { writes, seed } = *arguments;
     let asked = Staleness { seed, writes };
@@ -26,7 +24,6 @@ pub(super) fn staleness(arguments: &StalenessArguments) -> u8 {
 }
 
 /// The share of reads in one datacenter that see the last write.
-#[cfg(madsim)]
 fn share_of_fresh(asked: Staleness) -> Result<Verdict, String> {
     let writes = asked.writes;
     let measured = staleness::run(asked)?;
@@ -50,7 +47,6 @@ fn share_of_fresh(asked: Staleness) -> Result<Verdict, String> {
 }
 
 /// The age of reads in another datacenter, and what writes cost.
-#[cfg(madsim)]
 fn ages(asked: Staleness) -> Result<(), String> {
     // Each write is read many times.
     let asked = Staleness { writes: asked.writes.div_ceil(10), ..asked };
@@ -76,13 +72,6 @@ fn ages(asked: Staleness) -> Result<(), String> {
     Ok(())
 }
 
-#[cfg(madsim)]
 fn ms(us: u64) -> String {
     format!("{}.{} ms", us / 1_000, us / 100 % 10)
-}
-
-/// There is no simulated world in this build. `dispatch` has said so.
-#[cfg(not(madsim))]
-pub(super) fn staleness(_: &StalenessArguments) -> u8 {
-    crate::report::Verdict::Harness.exit_code()
 }

@@ -57,7 +57,6 @@ pub(crate) struct Found {
     pub(crate) check: Check,
     pub(crate) violation: Violation,
     /// When it has shown, if its operations do not tell.
-    #[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs make findings"))]
     pub(crate) at_ns: Option<u64>,
 }
 

@@ -51,6 +51,7 @@ use std::sync::{Arc, LazyLock};
 
 use serde_json::Value;
 use starling::config::{Access, Member};
+use starling_harness::page::Story;
 use starling_harness::report::{Finding, Outcomes, Report, Verdict};
 pub(crate) use starling_harness::run::WALL_START_MS;
 use starling_harness::run::lock;
@@ -144,6 +145,17 @@ pub(crate) fn run_version(plan: &ClusterPlan, keeping: Keeping, before: Option<&
     // c791a8d loses keys when several directories are restored.
     plan.faults.retain(|fault| !matches!(fault.what, StoreFault::ClusterRestore { .. }));
     execute(&plan, keeping, Arc::new(Mixed::new(plan.seed, Arc::clone(before))), None)
+}
+
+/// What `run` makes of `plan`, for a page. A panic ends it with the verdict `crash`.
+pub(crate) fn tell(plan: &ClusterPlan, run: impl FnOnce() -> Finished) -> Story {
+    let (report, remains) = starling_harness::sweep::guarded_with(|| {
+        let finished = run();
+        (finished.report, finished.remains)
+    });
+    let own = crate::report::Report::from(report.clone());
+    let record = remains.map_or(Record::broken(own.clone()), |remains| remains.record(own));
+    crate::page::story(plan, report, &record)
 }
 
 /// Runs `plan` with `nodes` that answer as Starling's do.

@@ -16,7 +16,7 @@ use starling_harness::plan::{Plan as _, PlanError};
 use starling_harness::report::{Report, Verdict};
 use starling_harness::run::BoxFuture;
 use starling_harness::subject::{self, Catalog, NoFlags, Subject};
-use starling_harness::sweep::{guarded, guarded_with};
+use starling_harness::sweep::guarded;
 use starling_harness::testing::Simulation;
 use starling_harness::{Control, ScriptResult};
 
@@ -28,7 +28,6 @@ use super::cluster::node::Starling;
 use super::{Finished, Keeping, execute, lock};
 use crate::events::world;
 use crate::mutants;
-use crate::page::Record;
 use crate::plan::ClusterPlan;
 
 /// The key of all stories. With [`PARTITIONS`], its home replicas are n1, n2 and n3, in this order.
@@ -223,13 +222,7 @@ impl Subject for Story {
     }
 
     fn story(&self, plan: &ClusterPlan) -> page::Story {
-        let (report, remains) = guarded_with(|| {
-            let finished = self.perform(plan, Keeping::Trace);
-            (finished.report, finished.remains)
-        });
-        let own = crate::report::Report::from(report.clone());
-        let record = remains.map_or(Record::broken(own.clone()), |remains| remains.record(own));
-        crate::page::story(plan, report, &record)
+        super::tell(plan, || self.perform(plan, Keeping::Trace))
     }
 }
 
