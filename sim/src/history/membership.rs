@@ -82,6 +82,20 @@ pub enum Health {
     Stopped,
 }
 
+impl Health {
+    /// Its name in reports.
+    pub(crate) const fn word(self) -> &'static str {
+        match self {
+            Self::Unknown => "unknown",
+            Self::Up => "up",
+            Self::Suspect => "suspect",
+            Self::Unreachable => "unreachable",
+            Self::Down => "down",
+            Self::Stopped => "stopped",
+        }
+    }
+}
+
 /// What one node lists of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct View {

@@ -361,7 +361,7 @@ impl Watch<'_> {
              links with {hidden} were cut or bad.",
             belief.observer,
             belief.subject,
-            name(belief.state),
+            belief.state.word(),
             seconds(at_ns),
             seconds(bound_ns),
         ));
@@ -419,7 +419,7 @@ impl Watch<'_> {
                      been wrong for {}.",
                     observer.node,
                     subject.node,
-                    state.map_or("unknown", name),
+                    state.map_or("unknown", Health::word),
                     seconds(observer.start_ns.max(subject.start_ns)),
                     seconds(bound_ns),
                 ));
@@ -430,7 +430,7 @@ impl Watch<'_> {
     fn told(&self, observer: &Process, node: NodeNo) -> String {
         let last = self.beliefs(observer, node).last();
         let told =
-            |b: &Belief| format!(" Last it noted {} at {}.", name(b.state), seconds(b.at_ns));
+            |b: &Belief| format!(" Last it noted {} at {}.", b.state.word(), seconds(b.at_ns));
         last.map_or_else(String::new, told)
     }
 
@@ -470,16 +470,5 @@ fn is_mild(fault: Fault) -> bool {
         Target::Link { from, to } => {
             !from.is_node() || !to.is_node() || fault.broken_link().is_none()
         }
-    }
-}
-
-const fn name(state: Health) -> &'static str {
-    match state {
-        Health::Unknown => "unknown",
-        Health::Up => "up",
-        Health::Suspect => "suspect",
-        Health::Unreachable => "unreachable",
-        Health::Down => "down",
-        Health::Stopped => "stopped",
     }
 }

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::history::{Belief, Disturbance, Effect, Health, Target};
+use crate::history::{Belief, Disturbance, Effect, Target};
 use crate::machine::{Machine, NodeNo};
 
 use super::names::Names;
@@ -30,8 +30,12 @@ pub(super) fn beliefs(names: &Names<'_>) -> Vec<Pair> {
         let ends: Vec<u64> = own.filter_map(|process| process.end.map(|(at, _)| at)).collect();
         for subject in names.plan.node_numbers().into_iter().filter(|node| *node != observer) {
             let about = |belief: &&Belief| (belief.observer, belief.subject) == (observer, subject);
-            let mut changes: Vec<(u64, &str)> =
-                membership.beliefs.iter().filter(about).map(|b| (b.at_ns, word(b.state))).collect();
+            let mut changes: Vec<(u64, &str)> = membership
+                .beliefs
+                .iter()
+                .filter(about)
+                .map(|b| (b.at_ns, b.state.word()))
+                .collect();
             if changes.iter().all(|(_, state)| *state == "up") {
                 continue;
             }
@@ -74,15 +78,4 @@ fn truth(
         (disturbance.start_ns / 1_000, disturbance.end_ns / 1_000, text)
     });
     told.collect()
-}
-
-const fn word(state: Health) -> &'static str {
-    match state {
-        Health::Unknown => "unknown",
-        Health::Up => "up",
-        Health::Suspect => "suspect",
-        Health::Unreachable => "unreachable",
-        Health::Down => "down",
-        Health::Stopped => "stopped",
-    }
 }

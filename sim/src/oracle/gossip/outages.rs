@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{FOUND, Span, Watch, is_gone, is_mild, name};
+use super::{FOUND, Span, Watch, is_gone, is_mild};
 use crate::history::{Disturbance, Effect, Health, Process};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
@@ -295,6 +295,6 @@ impl Watch<'_> {
         let later = beliefs().filter(|(at_ns, _)| *at_ns > span.from_ns && *at_ns < span.to_ns);
         let (at_ns, state) =
             std::iter::once(first).chain(later).find(|(_, state)| !is_right(*state))?;
-        Some(format!("at {}, {} takes {node} for {}", seconds(at_ns), observer.node, name(state)))
+        Some(format!("at {}, {} takes {node} for {}", seconds(at_ns), observer.node, state.word()))
     }
 }

@@ -4,9 +4,9 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use starling::client::Request;
 use starling_harness::internal::{Attempted, Venue};
 use starling_harness::run::BoxFuture;
+use starling_harness::run::Servers as _;
 use starling_harness::{Control, Injected, ScriptResult, When};
 use starling_world::{event, time};
 
@@ -273,9 +273,8 @@ impl Venue for Store {
         Box::pin(async move {
             loop {
                 time::sleep(LOOK).await;
-                let heard =
-                    self.caller(node).send(Request::get("/health/ready"), time::now() + LOOK).await;
-                if heard.is_ok_and(|response| response.status == 200) {
+                let mut probe = self.cluster.processes.probe(node);
+                if probe.check(time::now() + LOOK).await.is_ok() {
                     return Ok(());
                 }
             }
