@@ -132,7 +132,7 @@ pub mod internal {
     pub use crate::sim::describe::stated::{Demand, Stated};
     pub use crate::sim::draw::aims::aimed_faults;
     #[cfg(madsim)]
-    pub use crate::sim::run::director::{End, Venue, execute, play};
+    pub use crate::sim::run::director::{End, ScriptTarget, execute, play};
     #[cfg(madsim)]
     pub use crate::sim::run::orchestrator::{is_disturbed, is_out_of_rotation, note_disturbance};
     pub use crate::summary::tolerated::KnownFailure;

@@ -229,7 +229,7 @@ fn execute(
     plan: &ClusterPlan,
     keeping: Keeping,
     nodes: Arc<dyn Nodes>,
-    performer: Option<story::Performer>,
+    script_task: Option<story::ScriptTask>,
 ) -> Finished {
     let kept = match keeping {
         Keeping::Nothing | Keeping::Pairs => (subject::Keeping::Nothing, &KINDS[..]),
@@ -237,7 +237,7 @@ fn execute(
         Keeping::Trace => (subject::Keeping::Trace, &[][..]),
         Keeping::TraceAndLogs => (subject::Keeping::TraceAndLogs, &[][..]),
     };
-    let processes = Processes::new(Arc::new(plan.with_batches()), nodes, performer);
+    let processes = Processes::new(Arc::new(plan.with_batches()), nodes, script_task);
     let mut run =
         starling_harness::run::run(plan, processes.clone(), kept, move |machines, faults| {
             if keeping == Keeping::Trace {

@@ -35,7 +35,7 @@ const KEY: &str = "cart/40";
 const PARTITIONS: u32 = 8;
 
 /// What runs on the machine of the last client.
-pub(super) type Performer =
+pub(super) type ScriptTask =
     Arc<dyn Fn(Arc<Cluster>, Session) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// The description of a story. By default it has three nodes, N=3, R=2, W=2, and a minute.
@@ -98,7 +98,7 @@ impl Story {
         let script = Arc::clone(self.script.as_ref().expect("a story needs a `script`"));
         let end = Arc::new(Mutex::new(None));
         let ended = Arc::clone(&end);
-        let performer: Performer = Arc::new(move |cluster, session| {
+        let script_task: ScriptTask = Arc::new(move |cluster, session| {
             let (store, ended) = (Store::new(&cluster, session), Arc::clone(&ended));
             let script = script(store.clone());
             Box::pin(async move {
@@ -106,7 +106,7 @@ impl Story {
                 play(script, Arc::new(store), &cluster, std::future::pending(), keep).await;
             })
         });
-        let mut finished = execute(plan, keeping, Arc::new(Starling), Some(performer));
+        let mut finished = execute(plan, keeping, Arc::new(Starling), Some(script_task));
         let (verdict, finding) = match lock(&end).take() {
             Some(End::Error(finding)) => (Verdict::Safety, finding),
             Some(End::Late(finding)) => (Verdict::Liveness, finding),

@@ -65,7 +65,7 @@ impl Workload {
         let (plan, abilities) = (Arc::clone(&processes.plan), processes.nodes.abilities());
         let is_on = |name: &&&str| plan.rare.iter().any(|on| on == **name);
         events::RARE.iter().filter(is_on).copied().for_each(starling_world::rare::switch_on);
-        if processes.performer.is_some() {
+        if processes.script_task.is_some() {
             // A script names messages, so connections are decoded from their first bytes.
             starling_world::tap::set(machines.clone());
         }

@@ -114,10 +114,10 @@ pub(crate) fn start_all(
         let session = Session::new(plan, cluster, recorder, client);
         let done = done.clone();
         let is_last = client.index() + 1 == plan.clients.len();
-        let (performer, own) =
-            (cluster.processes.performer.clone().filter(|_| is_last), Arc::clone(cluster));
+        let (script_task, own) =
+            (cluster.processes.script_task.clone().filter(|_| is_last), Arc::clone(cluster));
         machine::start(cluster.client_machine(client), move || async move {
-            match performer {
+            match script_task {
                 Some(perform) => perform(own, session).await,
                 None => session.run(start_ns).await,
             }

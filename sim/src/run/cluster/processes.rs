@@ -16,14 +16,14 @@ use super::nodes::{Nodes, Question, Site};
 use crate::machine::NodeNo;
 use crate::plan::ClusterPlan;
 use crate::run::lock;
-use crate::run::story::{self, Performer};
+use crate::run::story::{self, ScriptTask};
 
 /// The processes of the nodes of one run.
 pub(crate) struct Processes {
     pub(crate) plan: Arc<ClusterPlan>,
     pub(crate) nodes: Arc<dyn Nodes>,
     /// Only a story has one.
-    pub(crate) performer: Option<Performer>,
+    pub(crate) script_task: Option<ScriptTask>,
     /// The nodes that have had a process.
     started: Mutex<BTreeSet<NodeNo>>,
     /// Where each running process takes questions.
@@ -34,12 +34,12 @@ impl Processes {
     pub(crate) fn new(
         plan: Arc<ClusterPlan>,
         nodes: Arc<dyn Nodes>,
-        performer: Option<Performer>,
+        script_task: Option<ScriptTask>,
     ) -> Arc<Self> {
         Arc::new(Self {
             plan,
             nodes,
-            performer,
+            script_task,
             questions: Mutex::default(),
             started: Mutex::default(),
         })

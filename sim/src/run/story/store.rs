@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use starling_harness::internal::{Attempted, Venue};
+use starling_harness::internal::{Attempted, ScriptTarget};
 use starling_harness::run::BoxFuture;
 use starling_harness::run::Servers as _;
 use starling_harness::{Control, Injected, ScriptResult, When};
@@ -248,7 +248,7 @@ impl IntoFuture for Asking {
     }
 }
 
-impl Venue for Store {
+impl ScriptTarget for Store {
     fn role(&self, _node: NodeNo) -> &str {
         "n"
     }

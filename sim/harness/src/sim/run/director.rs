@@ -41,7 +41,7 @@ impl fmt::Debug for Line {
 }
 
 /// What a script needs to know of the system whose faults it controls.
-pub trait Venue: Send + Sync + 'static {
+pub trait ScriptTarget: Send + Sync + 'static {
     /// The name that stands for `node` and the others of its role.
     fn role(&self, node: NodeNo) -> &str;
 
@@ -80,7 +80,7 @@ pub enum End {
 }
 
 struct Director {
-    venue: Arc<dyn Venue>,
+    target: Arc<dyn ScriptTarget>,
     cluster: Arc<Cluster>,
     faults: Arc<Faults>,
     /// The nodes that have not been ready since their restart.
@@ -106,7 +106,7 @@ fn control() -> Control {
 /// and then the script's faults end.
 pub async fn play<T>(
     script: AnyScript,
-    venue: Arc<dyn Venue>,
+    target: Arc<dyn ScriptTarget>,
     cluster: &Arc<Cluster>,
     stop: impl Future<Output = ()>,
     check: impl FnOnce(End) -> T,
@@ -114,7 +114,7 @@ pub async fn play<T>(
     let (end, mut ended) = mpsc::unbounded_channel();
     let (orders, begun) = Orders::new();
     let director = Arc::new(Director {
-        venue,
+        target,
         cluster: Arc::clone(cluster),
         faults: lock(&cluster.faults).upgrade().expect("the driver keeps the faults"),
         starting: Mutex::default(),
@@ -129,7 +129,7 @@ pub async fn play<T>(
     system::spawn_local(async move {
         let result = tokio::select! {
             biased;
-            () = inside.end.closed(), if inside.venue.may_repeat() => return,
+            () = inside.end.closed(), if inside.target.may_repeat() => return,
             result = script(control()) => result,
         };
         let end = match result {
@@ -142,7 +142,7 @@ pub async fn play<T>(
         };
         inside.end.send(end).ok();
     });
-    let limit = director.venue.limit();
+    let limit = director.target.limit();
     let until_end = async {
         let mut end = None;
         control().is_in_time(limit, async { end = ended.recv().await }).await;
@@ -286,7 +286,7 @@ impl Director {
                     self.begin(Harm::Down(node, Death::Stop));
                     task::spawn(await_stop(
                         self.cluster.node_machine(node),
-                        self.venue.stop_within(node),
+                        self.target.stop_within(node),
                     ));
                 }
                 Action::Pause => {
@@ -307,7 +307,7 @@ impl Director {
     }
 
     async fn await_ready(self: Arc<Self>, node: NodeNo) {
-        let ready = self.venue.until_ready(node);
+        let ready = self.target.until_ready(node);
         if control().is_in_time(self.cluster.ready_within(), ready).await {
             lock(&self.starting).remove(&node);
         } else {
@@ -326,7 +326,7 @@ impl Director {
     fn nodes(&self, name: &str) -> BTreeSet<NodeNo> {
         let stage = self.cluster.stage();
         let is_named = |node: &NodeNo| {
-            self.venue.role(*node) == name || stage.nodes[node.index()].name == name
+            self.target.role(*node) == name || stage.nodes[node.index()].name == name
         };
         stage.node_numbers().into_iter().filter(is_named).collect()
     }
@@ -334,7 +334,7 @@ impl Director {
     fn machines(&self, name: &str) -> Vec<Machine> {
         let mut machines = Vec::from_iter(self.nodes(name).into_iter().map(Machine::Node));
         if machines.is_empty() && name == OWN_MACHINE {
-            machines.push(Machine::Client(self.venue.client()));
+            machines.push(Machine::Client(self.target.client()));
         }
         machines
     }

@@ -15,7 +15,7 @@ use starling_world::net::divert;
 use starling_world::{event, process, time};
 
 use super::Shared;
-use super::director::{End, Venue, play};
+use super::director::{End, ScriptTarget, play};
 use super::orchestrator::Orchestrator;
 use super::relay::resend::Backoff;
 use super::relay::round::{Handling, Round};
@@ -130,7 +130,7 @@ impl Staged {
     }
 }
 
-impl Venue for Staged {
+impl ScriptTarget for Staged {
     fn role(&self, node: NodeNo) -> &str {
         &self.shared.role(node).name
     }

@@ -176,7 +176,7 @@ impl Director {
             Choice::Exact(what) => what.clone(),
             Choice::Drawn(name, nodes) => {
                 let kind = Fault::called(Size::of(stage).kinds_for(name).ok()?[0])?;
-                let mut rng = Dice::new(self.venue.seed()).stream("script", number, 0);
+                let mut rng = Dice::new(self.target.seed()).stream("script", number, 0);
                 let nodes = Vec::from_iter(self.nodes(nodes));
                 on_role(stage, &mut rng, kind, &nodes, length_of(kind).as_millis() as u64)
             }
