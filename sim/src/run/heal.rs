@@ -9,7 +9,8 @@ use starling::domain::object::{Content, Object};
 use starling_harness::internal::Attempted;
 use starling_harness::report::Finding;
 use starling_harness::run::sleep_until;
-use starling_world::{time, trace};
+use starling_world::{machine, time, trace};
+use tokio::sync::oneshot;
 
 use crate::events;
 use crate::history::{
@@ -331,8 +332,13 @@ async fn read_everything(
 ) -> Attempted<Vec<OpId>> {
     let observer = plan.observer();
     let mut session = Session::new(plan, cluster, recorder, observer);
+    let (answer, answered) = oneshot::channel();
     let plan = Arc::clone(plan);
-    cluster.observe(async move { read_each(&plan, &mut session).await }).await
+    machine::start(cluster.observer(), move || async move {
+        // An error says that the harness has given up waiting.
+        answer.send(read_each(&plan, &mut session).await).ok();
+    });
+    answered.await.expect("the observer's machine is never stopped")
 }
 
 async fn read_each(plan: &ClusterPlan, session: &mut Session) -> Attempted<Vec<OpId>> {

@@ -17,6 +17,7 @@ use starling_harness::run::start_on;
 use starling_world::disk::Disk;
 use starling_world::process::MachineId;
 use starling_world::{disk, machine, time};
+use tokio::sync::oneshot;
 
 use super::budget;
 use super::cluster::Cluster;
@@ -61,9 +62,15 @@ impl Cluster {
     ) -> Option<Response> {
         let (address, operator) = (self.http_address(node), self.operator(place));
         let plan = std::sync::Arc::clone(&self.plan);
-        let sending =
-            async move { client(&plan, address).send(request, time::now() + limit).await };
-        start_on(operator, sending).await.ok()?.ok()
+        let (answer, answered) = oneshot::channel();
+        machine::start(operator, move || async move {
+            let mut client = client(&plan, address);
+            let deadline = time::now() + limit;
+            let heard = client.send(request, deadline).await;
+            // An error says that the harness has given up waiting.
+            answer.send(heard.ok()).ok();
+        });
+        answered.await.ok().flatten()
     }
 
     /// Makes the snapshot of the fault at `place` the data folder of `node`, which must be down.

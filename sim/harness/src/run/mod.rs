@@ -366,6 +366,7 @@ pub fn events(trace: &Trace) -> impl Iterator<Item = Event> {
 }
 
 /// Runs `work` as the process of `machine`. The receiver gets its result, unless it is killed.
+/// That comes after `work` has closed its connections, which decides the order of tasks.
 #[doc(hidden)]
 #[track_caller]
 pub fn start_on<T: Send + 'static>(

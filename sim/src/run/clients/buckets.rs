@@ -8,7 +8,8 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 use starling::client::{Request, bucket_target};
-use starling_world::time;
+use starling_world::{machine, time};
+use tokio::sync::oneshot;
 
 use super::policies;
 use crate::dice::Dice;
@@ -58,8 +59,12 @@ pub(crate) async fn probe(plan: &Arc<ClusterPlan>, cluster: &Cluster) -> Option<
     let buckets = keys.iter().filter_map(|key| Some(key.split_once('/')?.0.to_owned())).collect();
     let limit = die.within(1, 20).to_string();
     let unlisted = unlisted(plan);
-    let asking = async move { ask_all(&mut client, buckets, prefix, &limit, unlisted).await };
-    Some(cluster.observe(asking).await.unwrap_or_default())
+    let (tell, told) = oneshot::channel();
+    machine::start(cluster.observer(), move || async move {
+        // An error says that the run is over.
+        tell.send(ask_all(&mut client, buckets, prefix, &limit, unlisted).await).ok();
+    });
+    Some(told.await.ok()?.unwrap_or_default())
 }
 
 /// The bucket that the probe leaves out.

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use starling::client::Request;
 use starling_harness::run::{sleep_until, start_on};
 use starling_world::{disk, machine, task, time, trace};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use crate::events;
 use crate::history::{Disturbance, Effect, Ring};
@@ -351,10 +351,14 @@ async fn progress(cluster: &Cluster) -> String {
 }
 
 async fn progress_at(cluster: &Cluster, node: NodeNo) -> String {
+    let (tell, told) = oneshot::channel();
     let (plan, address) = (Arc::clone(&cluster.plan), cluster.http_address(node));
-    let request = Request::get("/v1/cluster/change");
-    let asking = async move { ask(&mut client(&plan, address), request).await };
-    match start_on(cluster.ring_watcher(), asking).await {
+    machine::start(cluster.ring_watcher(), move || async move {
+        let request = Request::get("/v1/cluster/change");
+        // An error says that the harness has given up waiting.
+        tell.send(ask(&mut client(&plan, address), request).await).ok();
+    });
+    match told.await {
         Ok(Ok(progress)) => progress::in_words(&progress),
         Ok(Err(error)) => error.to_string(),
         Err(_) => "no answer".to_owned(),

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 use starling::client::Request;
-use starling_harness::run::{sleep_until, start_on};
+use starling_harness::run::sleep_until;
 use starling_world::process::MachineId;
 use starling_world::{machine, task, time, trace};
+use tokio::sync::oneshot;
 
 use crate::events;
 use crate::history::{Disturbance, Effect};
@@ -48,8 +49,12 @@ pub(crate) async fn run(cluster: Arc<Cluster>, operator: MachineId, plan_start_n
 async fn ask(cluster: &Cluster, operator: MachineId, stop: Stop) -> Option<bool> {
     let mut client = client(&cluster.plan, cluster.http_address(stop.asked));
     let request = Request::get(format!("/v1/cluster/may-stop/{}", stop.node));
+    let (tell, told) = oneshot::channel();
     machine::kill_process(operator);
-    let asking = async move { client.send(request, time::now() + TIMEOUT).await };
-    let response = start_on(operator, asking).await.ok()?.ok()?;
+    machine::start(operator, move || async move {
+        // An error says that the run is over.
+        tell.send(client.send(request, time::now() + TIMEOUT).await).ok();
+    });
+    let response = told.await.ok()?.ok()?;
     Some(serde_json::from_slice::<Value>(&response.body).is_ok_and(|body| body["may_stop"] == true))
 }
