@@ -16,7 +16,7 @@ use starling_harness::plan::{Plan as _, PlanError};
 use starling_harness::report::{Report, Verdict};
 use starling_harness::run::BoxFuture;
 use starling_harness::subject::{self, Catalog, NoFlags, Subject};
-use starling_harness::sweep::guarded;
+use starling_harness::sweep::quietly;
 use starling_harness::testing::Simulation;
 use starling_harness::{Control, ScriptResult};
 
@@ -182,11 +182,7 @@ impl Simulation for Story {
     fn after_sweep(&self) {
         let mutant = self.mutant.expect("a story needs a `mutant`");
         let mutated = self.draw(1).with(|header| header.mutant = Some(mutant.to_owned()));
-        // An assertion of the script may fail now, and nobody needs its backtrace.
-        let usual = std::panic::take_hook();
-        std::panic::set_hook(Box::new(|_| {}));
-        let report = guarded(|| self.perform(&mutated, Keeping::Nothing).report);
-        std::panic::set_hook(usual);
+        let report = quietly(|| self.perform(&mutated, Keeping::Nothing).report);
         let lead = report.findings().first().filter(|_| report.verdict != Verdict::Harness);
         let lead = lead.unwrap_or_else(|| panic!("{mutant} is not found. {}", report.explanation));
         let finder =

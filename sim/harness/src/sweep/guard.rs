@@ -36,7 +36,7 @@ pub fn guarded_with<T>(run: impl FnOnce() -> (Report, T)) -> (Report, Option<T>)
         #[cfg(madsim)]
         {
             starling_world::note_panic(info);
-            noted().muted = starling_world::fence::lifted(Muted::begin);
+            noted().muted = starling_world::fence::lifted(|| Muted::begin(std::io::stderr()));
         }
     }));
     let ended = panic::catch_unwind(AssertUnwindSafe(run));
@@ -52,6 +52,19 @@ pub fn guarded_with<T>(run: impl FnOnce() -> (Report, T)) -> (Report, Option<T>)
     let is_ours = report.events.contains_key(NOT_SIMULATED);
     report.lead_with(if is_ours { Verdict::Harness } else { Verdict::Crash }, panicked);
     (report, Some(more))
+}
+
+/// Like [`guarded`], for a run that may well fail. It prints nothing, and a guard around it does
+/// not see its panics.
+#[cfg(madsim)]
+#[doc(hidden)]
+pub fn quietly(run: impl FnOnce() -> Report) -> Report {
+    let _muted = [Muted::begin(std::io::stdout()), Muted::begin(std::io::stderr())];
+    let usual = panic::take_hook();
+    panic::set_hook(Box::new(|_| {}));
+    let report = guarded(run);
+    panic::set_hook(usual);
+    report
 }
 
 /// What the panic hook has seen.

@@ -30,6 +30,8 @@ use process::{Child, Ended, Exit};
 pub use crate::summary::checks::{Cases, Checks};
 pub use crate::summary::findings::{FailedRun, FailedRun as Finding, Findings};
 pub use crate::summary::overlaps::Span;
+#[cfg(madsim)]
+pub use guard::quietly;
 pub use guard::{guarded, guarded_with};
 
 pub use crate::summary::{Figures, Summary};

@@ -18,6 +18,7 @@
 
 use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};
 use std::os::fd::AsRawFd as _;
+use std::os::fd::RawFd;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -117,29 +118,37 @@ pub(super) fn finish(job: impl FnOnce() -> Vec<u8>) -> ! {
 
 /// For a child: drops what it writes to stderr, where madsim notes each panic.
 pub fn mute() {
+    discard(libc::STDERR_FILENO);
+}
+
+fn discard(descriptor: RawFd) {
     if let Ok(null) = std::fs::File::options().write(true).open("/dev/null") {
         // SAFETY: both descriptors are open.
-        unsafe { libc::dup2(null.as_raw_fd(), libc::STDERR_FILENO) };
+        unsafe { libc::dup2(null.as_raw_fd(), descriptor) };
     }
 }
 
-/// While this exists, stderr is [muted](mute).
-pub(super) struct Muted(std::os::fd::OwnedFd);
+/// While this exists, what is written to a standard stream is dropped.
+pub(super) struct Muted {
+    stream: RawFd,
+    usual: std::os::fd::OwnedFd,
+}
 
 impl Muted {
-    /// `None`: stderr is closed.
+    /// `None`: the stream is closed.
     #[cfg(madsim)]
-    pub(super) fn begin() -> Option<Self> {
-        let usual = std::os::fd::AsFd::as_fd(&std::io::stderr()).try_clone_to_owned().ok()?;
-        mute();
-        Some(Self(usual))
+    pub(super) fn begin(stream: impl std::os::fd::AsFd) -> Option<Self> {
+        let usual = stream.as_fd().try_clone_to_owned().ok()?;
+        let stream = stream.as_fd().as_raw_fd();
+        discard(stream);
+        Some(Self { stream, usual })
     }
 }
 
 impl Drop for Muted {
     fn drop(&mut self) {
         // SAFETY: both descriptors are open.
-        unsafe { libc::dup2(self.0.as_raw_fd(), libc::STDERR_FILENO) };
+        unsafe { libc::dup2(self.usual.as_raw_fd(), self.stream) };
     }
 }
 

@@ -65,7 +65,7 @@ fn run(command: &str, variables: &str) -> (bool, String) {
     let mut test = Command::new(std::env::current_exe().unwrap());
     test.args(["--exact", "script_verdicts::counts", "--nocapture"]).current_dir(&folder);
     test.envs(variables.split_whitespace().map(|name| (name, "1")));
-    let output = test.env("STARLING_SIM", command).output().unwrap();
+    let output = test.env("STARLING_SIM", command).env("RUST_BACKTRACE", "1").output().unwrap();
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     (output.status.success(), text)
 }
@@ -100,4 +100,10 @@ fn a_sweep_exempts_no_more_than_explore() {
         assert!(has_passed == passes && text.contains(words), "{variables}: {text}");
         assert_eq!(text.contains("needs-empty-system"), variables == "EMPTY", "{text}");
     }
+}
+
+#[test]
+fn a_replay_shows_nothing_of_the_run_that_tries_a_second_one() {
+    let (has_passed, text) = run("replay 3", "EMPTY");
+    assert!(has_passed && !text.contains("panicked"), "{text}");
 }

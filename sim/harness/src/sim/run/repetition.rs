@@ -28,11 +28,7 @@ pub(crate) fn learn(sim: &Sim, plan: &Script, limit: Duration) {
     if !is_open(sim, plan) || sim.script_repeats.get().is_some() {
         return;
     }
-    let job = || {
-        sweep::mute();
-        passes_trial(sim)
-    };
-    if let Ok(repeats) = sweep::alone(limit, job) {
+    if let Ok(repeats) = sweep::alone(limit, || passes_trial(sim)) {
         sim.script_repeats.get_or_init(|| repeats);
     }
 }
@@ -45,5 +41,5 @@ fn is_open(sim: &Sim, plan: &Script) -> bool {
 fn passes_trial(sim: &Sim) -> bool {
     let Ok(trial) = sim.trial(1) else { return false };
     let run = || super::run(sim, &trial, Keeping::Nothing, None).run.report;
-    post_mortem::unstopped(|| sweep::guarded(run)).verdict == Verdict::Ok
+    post_mortem::unstopped(|| sweep::quietly(run)).verdict == Verdict::Ok
 }
