@@ -28,6 +28,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, future};
 use rand::RngCore;
 
@@ -185,7 +186,18 @@ impl Node {
     }
 
     /// [`start`](Self::start) for the program `starling`.
-    pub(crate) async fn start_with(
+    ///
+    /// An `async fn` is compiled in each crate that awaits it, with all tasks that it spawns. The
+    /// box keeps that work in this crate.
+    #[inline(never)]
+    pub(crate) fn start_with(
+        config: Config,
+        invocation: Invocation,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(Self::open_and_start(config, invocation))
+    }
+
+    async fn open_and_start(
         config: Config,
         mut invocation: Invocation,
     ) -> Result<Self, StartError> {

@@ -2,6 +2,7 @@
 
 use std::ops::Bound;
 use std::path::Path;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex as StdMutex, PoisonError};
 use std::{fmt, io};
 
@@ -96,7 +97,18 @@ impl Engine {
     /// # Errors
     /// [`OpenError`]. Nothing that was durable in the folder has changed, except the generation.
     pub async fn open(dir: &Path, cluster: &str, options: Options) -> Result<Self, OpenError> {
-        Self::open_on(Disk, dir, cluster, options).await
+        Self::open_boxed(dir, cluster, options).await
+    }
+
+    /// An `async fn` is compiled in each crate that awaits it, with all tasks that it spawns. The
+    /// box keeps that work in this crate.
+    #[inline(never)]
+    fn open_boxed<'a>(
+        dir: &'a Path,
+        cluster: &'a str,
+        options: Options,
+    ) -> Pin<Box<dyn Future<Output = Result<Self, OpenError>> + Send + 'a>> {
+        Box::pin(Self::open_on(Disk, dir, cluster, options))
     }
 
     /// [`open`](Engine::open), with the log on `device`.
