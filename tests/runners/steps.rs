@@ -337,6 +337,19 @@ mod tests {
         text.lines().map(|line| line.trim_end_matches("(*)").trim().to_owned()).collect()
     }
 
+    #[test]
+    fn the_version_of_starling_test_covers_all_its_crates() {
+        let script = include_str!("../../sim/test/build.rs");
+        let top = env!("CARGO_MANIFEST_DIR").trim_end_matches("tests/runners");
+        let all = crates(&SIM[..2], "normal", "-p starling-test --target x86_64-unknown-linux-gnu");
+        let ours =
+            Vec::from_iter(all.iter().filter_map(|line| line.split_once(top)?.1.split_once(')')));
+        assert!(ours.len() > 5, "{all:?}");
+        for (directory, _) in ours {
+            assert!(script.contains(&format!("\"{directory}\"")), "{directory}");
+        }
+    }
+
     /// Cargo compiles a crate once for each set of its features, and all that depends on it too.
     #[test]
     fn each_world_has_one_set_of_features() {

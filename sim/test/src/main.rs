@@ -31,13 +31,16 @@ use file::{File, Given, Problem};
 use location::Location;
 use one_line::OneLine;
 
+/// What `--version` prints after the program's name. `build.rs` writes it.
+const VERSION: &str = env!("STARLING_VERSION");
+
 /// The most mistakes that are shown at once.
 const PROBLEMS_MAX: usize = 50;
 
 /// Runs the services in starling.yml or compose.yaml under seeded faults, and checks what their
 /// clients see. `explore -- COMMAND` tests one command, and needs no file.
 #[derive(Debug, Parser)]
-#[command(version, disable_help_subcommand = true)]
+#[command(version = VERSION, disable_help_subcommand = true)]
 struct Arguments {
     #[command(flatten)]
     location: Location,

@@ -135,6 +135,25 @@ fn a_changed_archive_gets_no_file_and_no_variable_of_the_host() {
 }
 
 #[test]
+fn a_bundle_of_another_build_replays_with_a_warning() {
+    let file = "services: { app: { command: 'false' } }\nfaults: none";
+    let (_, other) = packed(Project::new(file), "", "");
+    let text = other.expect("replay a.tar.gz", 3, &["as recorded"]);
+    assert!(!text.contains("packed this bundle"), "{text}");
+    let version = other.expect("--version", 0, &["(build "]);
+    let own = version.trim().trim_start_matches("starling-test ");
+    repack(&other, file, |manifest| {
+        manifest["packed_by"] = json!({ "build": "0", "version": "0.1.0 (build 0)" });
+    });
+    other.expect("replay b.tar.gz", 3, &["0.1.0 (build 0) packed this bundle", own, "as recorded"]);
+    repack(&other, file, |manifest| {
+        manifest.as_object_mut().unwrap().remove("packed_by");
+    });
+    let text = other.expect("replay b.tar.gz", 3, &["as recorded"]);
+    assert!(!text.contains("packed this bundle"), "{text}");
+}
+
+#[test]
 fn its_run_is_confined_even_without_an_image() {
     let project = Project::new("services: { app: { command: sh run.sh } }\nfaults: none");
     project.write("run.sh", "while sleep 1; do :; done");

@@ -23,6 +23,9 @@ const ALWAYS_READ: [&str; 2] = ["HOME", "PATH"];
 #[derive(Serialize, Deserialize)]
 pub(super) struct Manifest {
     format: u32,
+    /// Bundles of earlier releases do not say it.
+    #[serde(default)]
+    packed_by: Option<Build>,
     working_folder: EncodedPath,
     /// The files after `-f`.
     configuration: Vec<EncodedPath>,
@@ -31,6 +34,21 @@ pub(super) struct Manifest {
     shims: Vec<(EncodedPath, Option<EncodedPath>)>,
     images: BTreeMap<String, ListedImage>,
     entries: Vec<ListedEntry>,
+}
+
+/// A build of `starling-test`.
+#[derive(Serialize, Deserialize)]
+struct Build {
+    /// The checksum of its sources.
+    build: String,
+    /// What its `--version` prints.
+    version: String,
+}
+
+impl Build {
+    fn own() -> Self {
+        Self { build: env!("STARLING_BUILD").to_owned(), version: crate::VERSION.to_owned() }
+    }
 }
 
 /// What all formats have in common.
@@ -74,6 +92,7 @@ impl Manifest {
         let shims = file.shims.clone().into_iter();
         Self {
             format: FORMAT,
+            packed_by: Some(Build::own()),
             working_folder: EncodedPath(snapshot.working_folder),
             configuration: location.paths().into_iter().map(EncodedPath).collect(),
             profiles: location.profile.clone(),
@@ -107,6 +126,12 @@ impl Manifest {
             return Err(Error::other("it has no configuration"));
         }
         Ok(manifest)
+    }
+
+    /// The version that has packed the bundle, if that is known to be another build than this one.
+    pub(super) fn other_build(&self) -> Option<&str> {
+        let packer = self.packed_by.as_ref()?;
+        (packer.build != Build::own().build).then_some(&packer.version)
     }
 
     pub(super) fn paths(&self) -> Vec<PathBuf> {

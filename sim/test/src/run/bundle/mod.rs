@@ -44,6 +44,13 @@ impl Bundle {
             return Err(Handover::of_bundle(folder).restart(&File::default(), keeps_input));
         };
         let manifest = Manifest::read(&folder).map_err(refuse)?;
+        if let Some(packer) = manifest.other_build() {
+            output::notice(&format!(
+                "warning    starling-test {} packed this bundle, and this is {}: the run may differ",
+                shown(packer),
+                crate::VERSION
+            ));
+        }
         host_files::replace(manifest.snapshot(&folder).map_err(refuse)?);
         let (plan, paths) = (folder.join(archive::PLAN), manifest.paths());
         Ok(Self { plan, paths, given: manifest.into_given().map_err(refuse)? })
