@@ -82,8 +82,7 @@ fn refuse() -> u8 {
         "starling-test was built without its simulated world. Build it again like this:\n\
          RUSTFLAGS=\"--cfg madsim\" cargo install --force …"
     } else {
-        "starling-test needs Linux 5.11 or later on x86-64, with glibc.\n\
-         For ARM and macOS, see sim/docs/hosts.md"
+        include_str!("../packaging/unsupported/message.txt").trim_end()
     });
     Verdict::Harness.exit_code()
 }

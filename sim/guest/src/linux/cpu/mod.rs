@@ -388,7 +388,8 @@ impl Cpu {
         if let Err(error) = cpu.arm() {
             let oldest = if is_emulated() { "qemu-user 11.1" } else { "Linux 5.11" };
             return Err(format!(
-                "guests need {oldest} or later, for syscall user dispatch: {error}"
+                "guests need {oldest} or later, for syscall user dispatch: {error}. \
+                 Read sim/docs/install.md#other-platforms in the manual"
             ));
         }
         starling_world::branch::set_hook(|| {
