@@ -25,6 +25,27 @@ jobs:
           rustup component add clippy rustfmt
           PROPTEST_RNG_SEED=$GITHUB_RUN_NUMBER .ci/run --all --keep-going
 
+  # All packages of starling-test, and the action as a workflow uses it.
+  packages:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - uses: ./sim/action # zizmor: ignore[self-repository]
+        with:
+          run: explore --faults kill -- sed -i s/Starling/starling/ README.md
+          working-directory: sim/test/packaging
+      - run: |
+          sudo apt-get update
+          sudo apt-get install -y mmdebstrap umoci skopeo uidmap debian-archive-keyring
+          sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+          sim/test/packaging/build
+          sim/test/packaging/check target/packages
+
   # Unmodified programs as guests: each passes its seeds, and its mistake is found.
   programs:
     runs-on: ubuntu-24.04

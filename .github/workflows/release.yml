@@ -1,5 +1,6 @@
-# Builds a release when a tag such as v0.2.0 is pushed: the programs, Debian packages, their
+# Builds a release when a tag such as v0.2.0 is pushed: the programs, their packages, the
 # checksums, and the images. It uses no actions of third parties, and ships nothing from a cache.
+# It uploads nothing to PyPI or npm.
 name: release
 on:
   push:
@@ -49,6 +50,8 @@ jobs:
     runs-on: ubuntu-24.04
     container:
       image: rust:1.95-bookworm # zizmor: ignore[unpinned-images]
+      # mmdebstrap makes the image.
+      options: --cap-add SYS_ADMIN
     timeout-minutes: 60
     permissions:
       contents: read
@@ -58,20 +61,40 @@ jobs:
           persist-credentials: false
       - name: Build
         run: |
-          RUSTFLAGS="--cfg madsim" cargo build --locked --release -p starling-test
-          mkdir out
-          sim/test/package target/release/starling-test out
-          target/release/starling-test schema > out/starling.schema.json
-      - name: The package works
-        run: |
-          dpkg --install out/*.deb
-          cd "$(mktemp -d)"
-          starling-test init
-          starling-test doctor
+          # The program's version names the commit.
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          apt-get update
+          apt-get install -y --no-install-recommends python3-venv npm mmdebstrap umoci skopeo
+          sim/test/packaging/build --out out
+          target/sim/dist/starling-test schema > out/starling.schema.json
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: starling-test
           path: out
+
+  # On another distribution than the one that built them, and with Docker.
+  starling-test-packages:
+    needs: starling-test
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@d3f86a106a0bac45b974a628896c90dbdf5c8093 # v4.3.0
+        with:
+          name: starling-test
+          path: out
+      - run: sim/test/packaging/check out
+      - run: sim/action/check out/starling-test-linux-x86_64.tar.gz
+      - name: The Debian package installs
+        run: |
+          sudo dpkg --install out/*.deb
+          cd "$(mktemp -d)"
+          starling-test init
+          starling-test doctor
 
   # The store's simulator, with the regression plans.
   starling-sim:
@@ -131,7 +154,7 @@ jobs:
           docker push "$image-kubernetes"
 
   publish:
-    needs: [build, starling-test, starling-sim, images]
+    needs: [build, starling-test-packages, starling-sim, images]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
