@@ -4,7 +4,7 @@ use crate::steps::{Step, Tier, steps};
 
 pub(crate) const USAGE: &str = "usage: cargo verify [OPTION]... [STEP]...
 
---quick       only the store's tests and short simulations, which need no other programs
+--quick       only the store's quick tests and short simulations, which need no other programs
 --rest        all but those
 --all         also the steps that run each night
 --skip STEP   leaves this step out
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn a_name_brings_its_parts() {
-        assert_eq!(chosen("test").unwrap(), ["store", "test", "doctests"]);
+        assert_eq!(chosen("test").unwrap(), ["store", "clusters", "slow", "test", "doctests"]);
         assert_eq!(chosen("sweep format --skip seeds").unwrap(), ["format", "sweep"]);
     }
 

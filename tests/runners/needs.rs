@@ -39,7 +39,7 @@ impl Need {
     pub fn find(&self) -> Option<PathBuf> {
         assert!(
             std::env::var_os(FORBIDDEN).is_none(),
-            "this test needs {}: add it to NEED_PROGRAMS in tests/runners/steps.rs",
+            "this test needs {}: it must be in node/tests/processes, and not in quick-clusters.txt",
             self.name
         );
         (self.search)().or_else(|| skip(self.name))

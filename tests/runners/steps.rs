@@ -52,7 +52,7 @@ impl Step {
     /// True if its tests often wait for nodes. It then runs more of them than there are cores, and
     /// later steps are built in the meantime.
     pub(crate) fn waits_often(&self) -> bool {
-        matches!(self.name, "store" | "test")
+        matches!(self.name, "store" | "clusters" | "test")
     }
 
     fn of_guests(self) -> Self {
@@ -80,6 +80,14 @@ impl Step {
         self.cargo.insert(at, flag.to_owned());
     }
 
+    /// Makes its tests build sooner and run more slowly. Other steps cannot share that build.
+    pub(crate) fn shorten_build(&mut self) {
+        if self.cargo[0] == "test" {
+            let options = SHORT_BUILD.iter().flat_map(|setting| ["--config", setting]);
+            self.cargo.splice(1..1, options.map(str::to_owned));
+        }
+    }
+
     /// The command that builds for this step and runs nothing. `None` if it has nothing of its own
     /// to build, or builds in the usual folder, whose lock other steps need.
     pub(crate) fn build(&self) -> Option<Vec<String>> {
@@ -103,6 +111,8 @@ pub(crate) enum Check {
     Succeeds,
     /// At least one test ran.
     CountsTests,
+    /// Each of these tests ran.
+    RunsEach(Vec<&'static str>),
     /// The output names none of these packages.
     NamesNoneOf(&'static [&'static str]),
     /// Nothing else, and the output is shown.
@@ -132,18 +142,19 @@ const STORE: &[&str] =
 /// Options for the crates that are no part of the workspace. They share their dependencies.
 const OUTSIDE: &str = "--config build.rustflags=['--cfg','fuzzing'] --target-dir target/outside";
 
-/// Parts of the names of the real world's tests that need other programs. The step `store` skips
-/// exactly those that the step `test` runs.
-const NEED_PROGRAMS: &[&str] = &[
-    "clients::",
-    "clocks::a_",
-    "clocks::one_",
-    "linearizable::all_clients",
-    "manual::examples::",
-    "page::page_",
-    "prometheus::",
-    "releases::",
-    "web::",
+/// The targets of the real world's unit tests, and those of its other tests.
+const UNIT_TESTS: &str = "--lib --bins";
+const OTHER_TESTS: &str = "--test * --examples";
+
+/// Lists of tests. For each list, one step runs exactly these tests, and one step all the others.
+const SLOW_TESTS: &str = include_str!("slow-tests.txt");
+const QUICK_CLUSTERS: &str = include_str!("quick-clusters.txt");
+
+/// Settings for a build whose tests run once, and leave out the slow ones.
+const SHORT_BUILD: [&str; 3] = [
+    "profile.dev.debug=false",
+    "profile.dev.incremental=false",
+    "profile.dev.package.starling-domain.opt-level=0",
 ];
 
 /// The sweep with which the README begins.
@@ -158,19 +169,40 @@ pub(crate) fn steps() -> Vec<Step> {
 
 fn quick() -> Vec<Step> {
     let step = Step::new;
-    let tests = format!("test {REAL} --tests -- --skip {}", NEED_PROGRAMS.join(" --skip "));
     vec![
-        step("store", "unit tests, and clusters of real processes", &tests, Check::CountsTests)
-            .part_of("test"),
+        all_tests_but("store", "unit tests", UNIT_TESTS, SLOW_TESTS).part_of("test"),
+        only_tests("clusters", "real clusters", "--test processes", QUICK_CLUSTERS).part_of("test"),
         step("corpus", "regression plans in seeds/", "sim corpus", Check::Succeeds),
         step(
             "mutants",
             "planted bugs are still found",
-            "sim mutants --quick --seeds 64",
+            // Small clusters find most of them sooner, but have no access control.
+            "sim mutants --quick --search main,small --seeds 64",
             Check::Succeeds,
         ),
-        step("seeds", "the sweep of the README", FIRST_SWEEP, Check::Shows).part_of("sweep"),
     ]
+}
+
+/// The names in a list of tests.
+fn names(list: &'static str) -> Vec<&'static str> {
+    list.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect()
+}
+
+/// A step that runs the tests in `list`, from these `targets` of the real world.
+fn only_tests(name: &'static str, what: &'static str, targets: &str, list: &'static str) -> Step {
+    let words = format!("test {REAL} {targets} -- --exact {}", names(list).join(" "));
+    Step::new(name, what, &words, Check::RunsEach(names(list)))
+}
+
+/// A step that runs the tests of these `targets` of the real world, but for those in `list`.
+fn all_tests_but(
+    name: &'static str,
+    what: &'static str,
+    targets: &str,
+    list: &'static str,
+) -> Step {
+    let words = format!("test {REAL} {targets} -- --exact --skip {}", names(list).join(" --skip "));
+    Step::new(name, what, &words, Check::CountsTests)
 }
 
 fn lints() -> Vec<Step> {
@@ -199,11 +231,12 @@ fn lints() -> Vec<Step> {
 fn usual() -> Vec<Step> {
     let step = Step::new;
     vec![
-        step(
+        only_tests("slow", "slow unit tests", UNIT_TESTS, SLOW_TESTS).part_of("test"),
+        all_tests_but(
             "test",
-            "clients, browser, other programs, earlier releases",
-            &format!("test {REAL} --tests -- {}", NEED_PROGRAMS.join(" ")),
-            Check::CountsTests,
+            "more clusters, clients, browser, earlier releases",
+            OTHER_TESTS,
+            QUICK_CLUSTERS,
         )
         .uses(needs::OF_REAL_WORLD),
         step(
@@ -229,6 +262,7 @@ fn usual() -> Vec<Step> {
             Check::Succeeds,
         )
         .in_sim(),
+        step("seeds", "the sweep of the README", FIRST_SWEEP, Check::Shows).part_of("sweep"),
         step("sweep", "200 more seeds", "sim sweep --seeds 25..225 --floors", Check::Shows),
         step("explore", "a part of the small clusters", "sim explore --shard 1/7", Check::Shows),
         step(
@@ -318,10 +352,15 @@ mod tests {
     }
 
     #[test]
-    fn quick_steps_need_no_program_and_have_the_sweep_of_the_readme() {
+    fn quick_steps_need_no_program() {
         for step in quick() {
             assert!(step.requires.is_empty() && step.uses.is_empty() && !step.is_of_guests);
         }
+    }
+
+    #[test]
+    fn a_step_runs_the_sweep_of_the_readme() {
+        assert!(usual().iter().any(|step| step.cargo.join(" ") == FIRST_SWEEP));
         let first = include_str!("../../README.md").lines().find(|line| line.starts_with("cargo "));
         assert!(first.unwrap().starts_with(&format!("cargo {FIRST_SWEEP} ")), "{first:?}");
     }

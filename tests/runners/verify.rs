@@ -12,10 +12,11 @@ mod background;
 mod choice;
 mod cpu;
 mod preflight;
+mod progress;
 mod steps;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{BufRead, BufReader, IsTerminal, Write};
+use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -25,6 +26,7 @@ use starling_runners::needs;
 use background::Background;
 use choice::{Choice, USAGE};
 use preflight::Preflight;
+use progress::Progress;
 use steps::{Check, Step, Tier, steps};
 
 /// A step is stuck if it prints nothing and its processes hardly use the processor for this long. A
@@ -40,6 +42,9 @@ const WORK_S_MIN: f64 = 2.0;
 
 /// Time between two checks whether a step has ended.
 const CHECK_END_EVERY: Duration = Duration::from_millis(200);
+
+/// `.ci/run` sets this, since `--rest` follows `--quick` there. Both then share one build.
+const REST_FOLLOWS: &str = "VERIFY_REST_FOLLOWS";
 
 fn main() -> ExitCode {
     let choice = match Choice::parse(std::env::args().skip(1)) {
@@ -68,6 +73,9 @@ fn main() -> ExitCode {
     steps.retain(|step| choice.has(step));
     if choice.keep_going {
         steps.iter_mut().for_each(Step::keep_going);
+    }
+    if choice.is_quick && std::env::var_os(REST_FOLLOWS).is_none() {
+        steps.iter_mut().for_each(Step::shorten_build);
     }
     verify(steps, &choice)
 }
@@ -174,8 +182,7 @@ fn set_variables(cargo: &mut Command) {
 fn run(step: &Step, at: usize, of: usize) -> Result<Tests, String> {
     let head = format!("[{at}/{of}] {:9} {}", step.name, step.what);
     let shows = matches!(step.check, Check::Shows);
-    print!("{head} … {}", if shows { "\n" } else { "" });
-    flush();
+    let mut progress = Progress::start(&head, shows);
     let (started, used_before) = (Instant::now(), cpu::used());
     let took = || {
         let cpu_s =
@@ -193,12 +200,11 @@ fn run(step: &Step, at: usize, of: usize) -> Result<Tests, String> {
         cargo.env("RUST_TEST_THREADS", (cores + 2).to_string());
     }
     if shows {
-        let status = cargo.status().map_err(|e| format!("cargo cannot be run: {e}"))?;
-        let took = took();
-        println!("{head}: {} ({took})", if status.success() { "ok" } else { "FAILED" });
-        return if status.success() { Ok(Tests::default()) } else { Err(String::new()) };
+        let success = watch(&mut cargo, &mut progress)?;
+        progress.end(&format!("{} ({})", if success { "ok" } else { "FAILED" }, took()));
+        return if success { Ok(Tests::default()) } else { Err(String::new()) };
     }
-    let (output, success) = capture(&mut cargo, &head)?;
+    let (output, success) = capture(&mut cargo, &mut progress)?;
     let took = took();
     let skipped = skips(&output);
     let verdict = match success {
@@ -206,11 +212,11 @@ fn run(step: &Step, at: usize, of: usize) -> Result<Tests, String> {
         true => judge(step, &output).map(|ended| Tests::of(ended, &skipped)),
         false => Err(output),
     };
-    match verdict.as_ref().map(|tests| tests.passed) {
-        Ok(0) => println!("ok ({took})"),
-        Ok(tests) => println!("ok, {tests} tests ({took})"),
-        Err(_) => println!("FAILED ({took})"),
-    }
+    progress.end(&match verdict.as_ref().map(|tests| tests.passed) {
+        Ok(0) => format!("ok ({took})"),
+        Ok(tests) => format!("ok, {tests} tests ({took})"),
+        Err(_) => format!("FAILED ({took})"),
+    });
     for why in skipped {
         println!("    skipped: {why}");
     }
@@ -223,9 +229,21 @@ fn skips(output: &str) -> BTreeSet<String> {
     output.lines().filter_map(|line| Some(line.split_once("SKIPPED: ")?.1.to_owned())).collect()
 }
 
-/// Runs a command and returns its output. On a terminal, shows its latest line meanwhile. Kills a
-/// command that is stuck for [`STUCK_AFTER`]. Its output then shows which tests never ended.
-fn capture(command: &mut Command, head: &str) -> Result<(String, bool), String> {
+/// Runs a command whose output is shown. True if it succeeds.
+fn watch(command: &mut Command, progress: &mut Progress) -> Result<bool, String> {
+    let mut child = command.spawn().map_err(|e| format!("cargo cannot be run: {e}"))?;
+    loop {
+        if let Some(status) = child.try_wait().map_err(|e| format!("cargo was lost: {e}"))? {
+            return Ok(status.success());
+        }
+        progress.tick();
+        std::thread::sleep(CHECK_END_EVERY);
+    }
+}
+
+/// Runs a command and returns its output. Shows its latest line meanwhile. Kills a command that is
+/// stuck for [`STUCK_AFTER`]. Its output then shows which tests never ended.
+fn capture(command: &mut Command, progress: &mut Progress) -> Result<(String, bool), String> {
     let (reader, writer) = std::io::pipe().map_err(|e| format!("no pipe: {e}"))?;
     let second = writer.try_clone().map_err(|e| format!("no pipe: {e}"))?;
     let spawned = command.stdin(Stdio::null()).stdout(writer).stderr(second).spawn();
@@ -238,21 +256,17 @@ fn capture(command: &mut Command, head: &str) -> Result<(String, bool), String> 
         let mut lines = BufReader::new(reader).split(b'\n').map_while(Result::ok);
         lines.all(|line| sender.send(String::from_utf8_lossy(&line).into_owned()).is_ok())
     });
-    let terminal = std::io::stdout().is_terminal();
     let mut output = String::new();
     let mut ended = None;
     let mut worked_at = Instant::now();
     let mut looked_at = worked_at;
     let mut work = BTreeMap::new();
     let status = loop {
+        progress.tick();
         match lines.recv_timeout(CHECK_END_EVERY) {
             Ok(line) => {
                 worked_at = Instant::now();
-                if terminal && !line.trim().is_empty() {
-                    let short: String = line.trim().chars().take(60).collect();
-                    print!("\r\x1b[K{head} … {short}");
-                    flush();
-                }
+                progress.note(&line);
                 output.push_str(&line);
                 output.push('\n');
                 continue;
@@ -279,9 +293,6 @@ fn capture(command: &mut Command, head: &str) -> Result<(String, bool), String> 
             worked_at = Instant::now();
         }
     };
-    if terminal {
-        print!("\r\x1b[K{head} … ");
-    }
     Ok((output, status.success()))
 }
 
@@ -347,14 +358,11 @@ fn end_stuck(cargo: &mut Child) -> String {
 fn judge(step: &Step, output: &str) -> Result<u64, String> {
     match &step.check {
         Check::Succeeds | Check::Shows => Ok(0),
-        Check::CountsTests => {
-            let count = |line: &str| {
-                let rest = line.strip_prefix("test result: ok. ")?;
-                rest.split_once(" passed")?.0.parse::<u64>().ok()
-            };
-            match output.lines().filter_map(count).sum() {
-                0 => Err(format!("{output}\nno test ran")),
-                tests => Ok(tests),
+        Check::CountsTests => count_tests(output),
+        Check::RunsEach(names) => {
+            match names.iter().find(|name| !output.contains(&format!("test {name} ..."))) {
+                Some(name) => Err(format!("there is no test {name}: correct tests/runners/*.txt")),
+                None => count_tests(output),
             }
         }
         Check::NamesNoneOf(banned) => {
@@ -371,9 +379,15 @@ fn judge(step: &Step, output: &str) -> Result<u64, String> {
     }
 }
 
-fn flush() {
-    // The checks go on if the terminal is closed.
-    let _closed = std::io::stdout().flush();
+fn count_tests(output: &str) -> Result<u64, String> {
+    let count = |line: &str| {
+        let rest = line.strip_prefix("test result: ok. ")?;
+        rest.split_once(" passed")?.0.parse::<u64>().ok()
+    };
+    match output.lines().filter_map(count).sum() {
+        0 => Err(format!("{output}\nno test ran")),
+        tests => Ok(tests),
+    }
 }
 
 #[cfg(test)]
@@ -411,6 +425,14 @@ mod tests {
             |keep_going| Vec::from_iter(run_all(&steps, keep_going).1.iter().map(|s| s.name));
         assert_eq!(failed(false), ["--wrong"]);
         assert_eq!(failed(true), ["--wrong", "--wrong-too"]);
+    }
+
+    #[test]
+    fn a_listed_test_that_no_longer_exists_fails_its_step() {
+        let output = "test a::one ... ok\ntest result: ok. 1 passed; 0 failed";
+        let judged = |names| judge(&Step::new("", "", "test", Check::RunsEach(names)), output);
+        assert_eq!(judged(vec!["a::one"]), Ok(1));
+        assert!(judged(vec!["a::one", "a::on"]).unwrap_err().contains("no test a::on:"));
     }
 
     #[test]

@@ -24,14 +24,15 @@ pub(super) const CLASSES: &[(&str, &[Bug])] = &[
     ("registers", REGISTERS),
 ];
 
-/// One of each class, which one of the first 64 seeds finds.
+/// One of each class, which one of the first 64 seeds finds. Most are also found by one of
+/// the first small clusters, which keeps `cargo verify --quick` short.
 pub(super) const EASY: &[&str] = &[
     "older-table-wins",
     "write-answers-one-ack-early",
     "merge-keeps-replaced-values",
     "next-page-repeats-a-key",
     "expired-values-are-shown",
-    "restart-forgets-hints",
+    "hint-is-acked-before-its-sync",
     "tree-keeps-old-hashes",
     "tombstones-are-never-collected",
     "down-members-stay-down",
