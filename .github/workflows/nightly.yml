@@ -41,7 +41,7 @@ jobs:
           working-directory: sim/test/packaging
       - run: |
           sudo apt-get update
-          sudo apt-get install -y mmdebstrap umoci skopeo uidmap debian-archive-keyring
+          sudo apt-get install -y gdb mmdebstrap umoci skopeo uidmap debian-archive-keyring
           sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
           sim/test/packaging/build
           sim/test/packaging/check target/packages

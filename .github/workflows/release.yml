@@ -87,6 +87,7 @@ jobs:
         with:
           name: starling-test
           path: out
+      - run: sudo apt-get update && sudo apt-get install -y gdb
       - run: sim/test/packaging/check out
       - run: sim/action/check out/starling-test-linux-x86_64.tar.gz
       - name: The Debian package installs
