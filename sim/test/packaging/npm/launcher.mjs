@@ -7,6 +7,7 @@ import { readFileSync } from "node:fs";
 import { constants } from "node:os";
 import { relative } from "node:path";
 import process from "node:process";
+import { isatty } from "node:tty";
 import { fileURLToPath } from "node:url";
 
 /** The program's own exit code for a host that cannot simulate. */
@@ -40,7 +41,13 @@ function typedName() {
 function run() {
   const path = fileURLToPath(new URL("starling-test", import.meta.url));
   const program = spawn(path, process.argv.slice(2), { argv0: typedName(), stdio: "inherit" });
-  for (const signal of FORWARDED) process.on(signal, () => program.kill(signal));
+  for (const signal of FORWARDED) {
+    // A terminal sends its Ctrl-C to the program too.
+    const isTyped = signal === "SIGINT" && isatty(0);
+    process.on(signal, () => {
+      if (!isTyped) program.kill(signal);
+    });
+  }
   program.on("error", (error) => {
     process.stderr.write(`cannot start ${path}: ${error.message}\n`);
     process.exit(HARNESS);
