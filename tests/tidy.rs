@@ -469,8 +469,8 @@ fn contents_have_every_page_of_docs() {
 
 #[test]
 fn top_level_has_only_known_entries() {
-    let allowed =
-        ["Cargo.toml", "Cargo.lock", "LICENSE", "README.md", "node", "sim", "tests", "seeds"];
+    let files = ["Cargo.toml", "Cargo.lock", "CHANGELOG.md", "LICENSE", "README.md"];
+    let allowed = [&files[..], &["node", "sim", "tests", "seeds"]].concat();
     let made_by_tools = ["target", "starling-dev"];
     let mut problems = Vec::new();
     for entry in fs::read_dir(root()).unwrap() {

@@ -87,6 +87,14 @@ def check_cluster_id(cluster: Cluster) -> None:
         assert shown["cluster_id"] == (cluster.folder / "cluster-id").read_text(), (node, shown)
 
 
+def check_former_cluster_id(cluster: Cluster) -> None:
+    """Nodes that could not read their history would write it again without the former id."""
+    former = bytes.fromhex((cluster.folder / "former-cluster-id").read_text().replace("-", ""))
+    for node in NODES:
+        assert former in (cluster.folder / node / "cluster-history").read_bytes(), node
+        assert "cluster-history" not in (cluster.folder / f"{node}.log").read_text(), node
+
+
 def check_hints(cluster: Cluster) -> None:
     def undelivered() -> list[str]:
         text = cluster.send("GET", "/metrics").body
@@ -186,6 +194,8 @@ def main() -> None:
             cluster.wait_until_ready()
             if (folder / "cluster-id").exists():
                 check_cluster_id(cluster)
+            if (folder / "former-cluster-id").exists():
+                check_former_cluster_id(cluster)
             check_hints(cluster)
             if (folder / "shop.ndjson").exists():
                 check_export(cluster, (folder / "shop.ndjson").read_text(encoding="utf-8"))

@@ -149,6 +149,24 @@ def record_cluster_id(cluster: Cluster) -> None:
     (cluster.folder / "cluster-id").write_text(shown["cluster_id"])
 
 
+def record_former_cluster_id(cluster: Cluster) -> None:
+    """Gives the cluster a configured id, so that `cluster-history` has a former one."""
+    former = (cluster.folder / "cluster-id").read_text()
+    (cluster.folder / "former-cluster-id").write_text(former)
+    cluster.settings["STARLING_CLUSTER_ID"] = "released"
+    for node in NODES:
+        cluster.stop(node)
+        cluster.start(node)
+        cluster.wait_until_ready()
+
+    def has_former_id(node: str) -> bool:
+        shown = json.loads(cluster.send("GET", "/v1/cluster", node=node).body)
+        return bool(shown["cluster_id"] == former)
+
+    until_empty("with the former id", lambda: list(filter(has_former_id, NODES)))
+    record_cluster_id(cluster)
+
+
 def record_cluster(cluster: Cluster, source: Path, out: Path) -> set[str]:
     """Fills the cluster and records its contents. Returns its HTTP interface."""
     if has_recovery(cluster.program):
@@ -159,6 +177,8 @@ def record_cluster(cluster: Cluster, source: Path, out: Path) -> set[str]:
     lines = interface.of_http(cluster, paths)
     if (source / "node/storage/src/cluster_file.rs").exists():
         record_cluster_id(cluster)
+    if (cluster.folder / "n1/cluster-history").exists():
+        record_former_cluster_id(cluster)
     keys = write_values(cluster, source)
     reads = {key: asdict(cluster.send("GET", f"/v1/kv/{key}")) for key in keys}
     (cluster.folder / "reads.json").write_text(json.dumps(reads))

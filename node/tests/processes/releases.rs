@@ -146,11 +146,10 @@ fn gossip_secret_keeps_out_a_node_with_another_one() {
 
 /// An operator tells releases apart by their versions.
 #[test]
-fn patch_number_rises_with_each_release_and_the_clients_have_it() {
-    let releases = include_str!("../../../tests/releases/list").lines();
-    let since_0_1_0 = releases.skip_while(|release| *release != "122a719f").count();
+fn the_changelog_and_the_clients_have_this_version() {
     let version = env!("CARGO_PKG_VERSION");
-    assert_eq!(version, format!("0.1.{since_0_1_0}"), "see tests/releases/README.md");
+    let newest = include_str!("../../../CHANGELOG.md").lines().find(|line| line.starts_with("## "));
+    assert_eq!(newest, Some(&*format!("## {version}")), "see tests/releases/README.md");
     for manifest in [
         include_str!("../../clients/python/pyproject.toml"),
         include_str!("../../clients/typescript/package.json"),
