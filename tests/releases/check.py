@@ -211,6 +211,9 @@ def main() -> None:
                 check_tokens(cluster)
             check_interface(cluster, lines_to_check(release))
             if has_recovery:
+                if (folder / "former-cluster-id").exists():
+                    # The snapshot has the former id, and other ports in its `seeds`.
+                    cluster.settings["STARLING_CLUSTER_ID"] = "released"
                 recovery.check_watermarks(cluster)
 
 

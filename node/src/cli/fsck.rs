@@ -9,18 +9,24 @@ use super::status::size;
 use super::{Exit, Failure, block_on, print};
 use crate::service::roster::{self, RosterError};
 use crate::storage::fsck::{Finding, Outcome, Report, Verdict, check};
-use crate::storage::{OpenError, TokenRange};
+use crate::storage::{OpenError, Salvaged, TokenRange, accept_loss};
 
 /// Arguments of `starling fsck`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
 pub(super) struct Args {
-    /// Data folder of a stopped node. Nothing in it is changed
+    /// Data folder of a stopped node. Only --accept-loss changes it
     #[arg(long, value_name = "FOLDER")]
     data: PathBuf,
     /// Print the report in JSON
     #[arg(long)]
     json: bool,
+    /// Keep what is left of a damaged log or identity, so that the node starts without the rest
+    #[arg(long, conflicts_with = "json")]
+    accept_loss: bool,
+    /// With --accept-loss: the name of the cluster, if the identity is lost
+    #[arg(long, value_name = "NAME", requires = "accept_loss")]
+    cluster: Option<String>,
 }
 
 const AFTER_HELP: &str = "\
@@ -54,6 +60,9 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
             "{folder} holds no data of a node: is it the right folder?"
         )));
     }
+    if args.accept_loss && report.verdict() == Verdict::Refuses {
+        return keep_what_is_left(args, &report);
+    }
     if args.json {
         print(&format!("{:#}\n", document(&report)))?;
     } else {
@@ -64,6 +73,28 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
         Verdict::Heals => Exit::REPAIRABLE,
         Verdict::Refuses => Exit::NEEDS_ACTION,
     })
+}
+
+/// Repairs the folder of which `report` is, and reports on it again.
+fn keep_what_is_left(args: &Args, report: &Report) -> Result<Exit, Failure> {
+    let needs_action = |message| Failure { exit: Exit::NEEDS_ACTION, message };
+    let is_lost = |finding: &Finding| finding.outcome == Outcome::Refuses;
+    if report.findings.iter().any(is_lost) {
+        let cluster = report.cluster.as_ref().or(args.cluster.as_ref()).ok_or_else(|| {
+            Failure::usage("the identity is lost: name the cluster with --cluster".to_owned())
+        })?;
+        let Salvaged { records, lost_batches } = block_on(async {
+            let salvaged = accept_loss(&args.data, cluster).await;
+            salvaged.map_err(|error| needs_action(format!("cannot keep what is left: {error}")))
+        })?;
+        print(&format!(
+            "kept the tables and {} of the log. Batches of writes that are known to be lost: \
+             {lost_batches}\nthe old log is in the quarantine, and the node starts as from a \
+             snapshot\n",
+            many(records, "record")
+        ))?;
+    }
+    run(&Args { data: args.data.clone(), json: false, accept_loss: false, cluster: None })
 }
 
 /// Checks every file that a node reads when it starts: those of the storage engine, and the list of
@@ -140,7 +171,8 @@ fn described(finding: &Finding) -> String {
         ),
         Outcome::Heals => (
             "the node starts, and gets that range from other replicas before it counts in reads",
-            "start the node while the others run; with a single replica, restore a snapshot",
+            "start the node while the others run; with a single replica, restore a snapshot, or \
+             accept the loss with `starling quarantine acknowledge`",
         ),
         Outcome::Unnoticed => (
             "the node starts and does not notice the damage: reads may lack data",
@@ -158,7 +190,7 @@ fn described(finding: &Finding) -> String {
         Outcome::Refuses => (
             "the node does not start, since nothing says what was lost",
             "restore a snapshot, or move the folder away and start without data: the node gets it \
-             from other replicas",
+             from other replicas. For a log or an identity, --accept-loss keeps what is left",
         ),
         Outcome::RefusesNewer => {
             ("the node does not start", "use the release that wrote the file, or a later one")

@@ -51,6 +51,7 @@ struct Target {
 }
 
 pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
+    super::private_output::prefer_private_stdout();
     let (node, request, state) = match &args.command {
         Command::Export { directory, bucket } => {
             return block_on(export(directory, bucket.as_deref()));

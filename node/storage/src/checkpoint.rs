@@ -170,7 +170,7 @@ async fn prepare(data: &Path, folder: &Path) -> Result<(), CheckpointError> {
         table_number(name).is_some()
             || manifest_number(name).is_some()
             || segment_number(name).is_some()
-            || [identity::MARKER_TEMP, ring_file::FILE].contains(&name)
+            || [identity::MARKER_TEMP, ring_file::FILE, crate::loss_mark::FILE].contains(&name)
             || [cluster_file::FILE, cluster_file::HISTORY_FILE].contains(&name)
     };
     if !entries.iter().all(|entry| !entry.is_dir && unfinished(&entry.name)) {
@@ -212,6 +212,7 @@ async fn fill(
     let snapshot = engine.snapshot().await.map_err(|_closed| CheckpointError::Closed)?;
     let view = &snapshot.view;
     let disk = CheckpointError::disk;
+    engine.shared.loss.save_in(folder).await.map_err(disk("write", folder))?;
     let mut state =
         State { unverified_ranges: view.unverified_ranges.as_ref().clone(), ..State::default() };
     for live in view.version.tables() {

@@ -12,6 +12,7 @@ use super::checkpoint::{self, Checkpoint, CheckpointError};
 use super::commits::Ticket;
 use super::commits::group_commit::Urgency;
 use super::commits::log_writer::LogWriter;
+use super::disk_watch::presence::Guard;
 use super::error::{ClaimError, OpenError, ReadError, RenewError, ReserveError, WriteError};
 use super::hints::{Hint, HintStats};
 use super::identity::{EpochBlock, Identity, IdentityFile};
@@ -123,16 +124,18 @@ impl Engine {
         let lock = lock(dir).await?;
         reserve::release(dir).await;
         let files = Files::list(dir).await?;
+        files.make_private(dir).await;
         let identity_file = IdentityFile::open(dir, cluster, files.any()).await?;
         let id = identity_file.folder_id();
         let is_restored = identity_file.is_restored();
         let opened = opening::open(device, dir, (id, is_restored), options, &files).await?;
-        let Opened { shared, log, store, cache, lost } = opened;
+        let Opened { shared, log, last_batch, store, cache, lost } = opened;
 
         let recovery = Recovery::load(dir, shared.hints.now_ms()).await?;
         let log_writes = log.recent_writes.clone();
         let engine = Self::start(shared, cache, &store, log_writes, recovery, identity_file);
-        engine.spawn_tasks(LogWriter::new(log), store, lock);
+        let log_writer = LogWriter::new(log, Guard::new(&engine), last_batch);
+        engine.spawn_tasks(log_writer, store, lock);
         if let Some((before, damage)) = &lost {
             salvage(&engine.shared, before, damage).await;
         }
@@ -662,6 +665,12 @@ impl Engine {
     pub async fn unverify(&self, range: TokenRange, is_loss: bool) -> Result<(), ReadError> {
         let unverified = self.shared.verification.unverify(range, is_loss);
         unverified.await.map_err(|_closed| ReadError::Closed)
+    }
+
+    /// True from the moment at which a table is found to have lost entries, until an operator
+    /// [acknowledges](Self::acknowledge_quarantine) that.
+    pub fn has_unacknowledged_damage(&self) -> bool {
+        self.shared.loss.is_set()
     }
 
     /// How often damage of a table was met since the start. After each time, any dot that was

@@ -34,7 +34,8 @@ pub enum OpenError {
     /// Durable bytes are not what was written. To serve without them would be silent loss.
     #[error(
         "{} is damaged at byte {offset}: {what}; restore the folder from a copy of it, or move it \
-         away and start empty, and the node gets its data from its replicas", file.display()
+         away and start empty, and the node gets its data from its replicas. `starling fsck` says \
+         what can be saved", file.display()
     )]
     Damaged {
         /// The damaged file.

@@ -55,12 +55,10 @@ pub(super) const TEMP: &str = "identity.tmp";
 /// The file that a snapshot has in the place of [`FILE`].
 pub(super) const MARKER: &str = "identity.snapshot";
 pub(super) const MARKER_TEMP: &str = "identity.snapshot.tmp";
-const KIND: Kind = Kind {
-    magic: b"\xffSTARLID",
-    version: 3,
-    bytes_max: 80 + 2 * NAME_BYTES_MAX,
-    foreign: "it is not an identity file",
-};
+pub(super) const MAGIC: &[u8; 8] = b"\xffSTARLID";
+pub(super) const BYTES_MAX: usize = 80 + 2 * NAME_BYTES_MAX;
+const KIND: Kind =
+    Kind { magic: MAGIC, version: 3, bytes_max: BYTES_MAX, foreign: "it is not an identity file" };
 /// Larger counters were never written. They are refused, so that sums cannot overflow.
 const COUNTER_MAX: u64 = 1 << 62;
 
@@ -287,6 +285,46 @@ impl Copied {
 /// Writes the marker that makes the snapshot in `folder` whole, durably.
 pub(super) async fn mark(folder: &Path, copied: &Copied) -> io::Result<()> {
     replace(folder, (MARKER_TEMP, MARKER), &copied.0).await
+}
+
+/// Makes `folder` a restored snapshot of itself, durably. If its identity is lost, the marker gets
+/// `folder_id` and `cluster`, and the next member claims it.
+pub(super) async fn mark_as_older(
+    folder: &Path,
+    folder_id: NodeId,
+    cluster: &str,
+) -> Result<(), OpenError> {
+    let path = folder.join(FILE);
+    let mut known = None;
+    for name in [MARKER, FILE] {
+        match read(&folder.join(name)).await {
+            Ok(record) => known = record.or(known),
+            Err(OpenError::Damaged { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    // A start on a marker takes a new node id, so no epoch is used twice.
+    let record = known.unwrap_or_else(|| Record {
+        node: folder_id,
+        generation: 0,
+        reserved_through: 0,
+        folder: folder_id,
+        cluster: cluster.to_owned(),
+        member: String::new(),
+        has_registers: false,
+    });
+    mark(folder, &Copied(record)).await.map_err(OpenError::disk("write", &folder.join(MARKER)))?;
+    match fs::remove_file(&path).await {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(OpenError::disk("remove", &path)(error))
+        }
+        Ok(()) | Err(_) => fs::sync_dir(folder).await.map_err(OpenError::disk("sync", folder)),
+    }
+}
+
+/// True if a start could read an identity file with these `bytes`.
+pub(super) fn is_whole(bytes: &[u8]) -> bool {
+    KIND.parse(Path::new(FILE), bytes).is_ok()
 }
 
 /// The contents of an identity file.

@@ -23,6 +23,8 @@
 //! | `registers` | which partitions vote in linearizable buckets |
 //! | `hints` | objects that are kept for other members |
 //! | [`log`], `manifest`, [`table`] | the files, and the rules of recovery |
+//! | `loss_mark` | that a table has lost entries, until an operator accepts it |
+//! | `last_batch` | how far the log must reach |
 //! | [`identity`], [`ring_file`] | the node of the folder, and what it holds of the ring |
 //!
 //! A write goes into the memtable and into the open batch in one step, so the log has the order
@@ -47,12 +49,14 @@
 //! - It does not repair what is unverified. An exchange reads which ranges that are
 //!   ([`Engine::unverified_ranges`]), and marks them as verified afterwards
 //!   ([`Engine::mark_verified`]).
-//! - It does not repair a damaged log or manifest: it refuses to open.
+//! - It does not repair a damaged log or manifest: it refuses to open. An operator can
+//!   [keep what is left](accept_loss()) of a log.
 #![forbid(unsafe_code)]
 
 mod deprecated;
 pub use deprecated::*;
 
+mod accept_loss;
 mod backward;
 pub mod checkpoint;
 mod cluster_file;
@@ -68,8 +72,10 @@ pub mod fuzzing;
 mod hints;
 pub mod identity;
 mod incomplete;
+mod last_batch;
 mod local_copy;
 pub mod log;
+mod loss_mark;
 mod manifest;
 mod opening;
 mod policies_file;
@@ -103,6 +109,7 @@ use std::time::Duration;
 
 use starling_domain::object::pruning::Pruning;
 
+pub use accept_loss::{Salvaged, accept_loss};
 pub use checkpoint::{Checkpoint, CheckpointError};
 pub use commits::Ticket;
 pub use commits::group_commit::Urgency;

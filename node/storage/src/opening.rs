@@ -12,10 +12,12 @@ use std::sync::Arc;
 use super::Options;
 use super::error::OpenError;
 use super::hints::Hints;
+use super::last_batch::{self, LastBatch};
 use super::log::append::{Device, Log, Start};
 use super::log::record::Record;
 use super::log::replay::{Replayed, Segment, replay};
-use super::log::segment_number;
+use super::log::{segment_number, segment_path};
+use super::loss_mark::{self, LossMark};
 use super::manifest::edit::{Change, State};
 use super::manifest::read::{Found, find};
 use super::manifest::{Manifest, manifest_number, manifest_path};
@@ -33,12 +35,15 @@ use starling_domain::event;
 use starling_runtime::fs::DirEntry;
 use starling_runtime::{fs, mutant};
 
+const FOLDERS_WITH_DATA: [&str; 3] = ["crashes", "quarantine", "snapshots"];
+
 /// The numbers of a folder's files, each kind sorted.
 #[derive(Debug, Default)]
 pub(super) struct Files {
     pub(super) segments: Vec<u64>,
     pub(super) manifests: Vec<u64>,
     pub(super) tables: Vec<u64>,
+    has_loss_mark: bool,
 }
 
 impl Files {
@@ -50,6 +55,7 @@ impl Files {
     pub(super) fn of(entries: &[DirEntry]) -> Self {
         let mut files = Self::default();
         for entry in entries.iter().filter(|entry| !entry.is_dir) {
+            files.has_loss_mark |= entry.name == loss_mark::FILE;
             files.segments.extend(segment_number(&entry.name));
             files.manifests.extend(manifest_number(&entry.name));
             files.tables.extend(table_number(&entry.name).map(|id| id.0));
@@ -59,6 +65,22 @@ impl Files {
         files.manifests.sort_unstable();
         files.tables.sort_unstable();
         files
+    }
+
+    /// Keeps other users from all that has keys or values. Only a copy, or a folder of an earlier
+    /// release, is open to them. The folder itself stays as it is: it may hold other things too.
+    pub(super) async fn make_private(&self, dir: &Path) {
+        let mut paths = Vec::from(FOLDERS_WITH_DATA.map(|name| dir.join(name)));
+        paths.extend(self.segments.iter().map(|number| segment_path(dir, *number)));
+        paths.extend(self.manifests.iter().map(|number| manifest_path(dir, *number)));
+        paths.extend(self.tables.iter().map(|number| table_path(dir, TableId(*number))));
+        for path in paths {
+            if let Err(error) = fs::make_private(&path).await
+                && error.kind() != std::io::ErrorKind::NotFound
+            {
+                tracing::warn!(path = %path.display(), %error, "other users can read this");
+            }
+        }
     }
 
     /// True if a node was here before.
@@ -72,6 +94,7 @@ impl Files {
 pub(super) struct Opened<D> {
     pub(super) shared: Arc<Shared>,
     pub(super) log: Log<D>,
+    pub(super) last_batch: LastBatch,
     pub(super) store: Store<D>,
     pub(super) cache: Arc<BlockCache>,
     /// Tables that were lost, and the ranges that were unverified before.
@@ -118,6 +141,11 @@ pub(super) async fn open<D: Device + Clone>(
             quarantine.add_table(&path).await.map_err(OpenError::disk("quarantine", &path))?;
         }
     }
+    let loss = LossMark::new(dir, files.has_loss_mark);
+    if !damage.is_empty() {
+        loss.set();
+        loss.save_in(dir).await.map_err(OpenError::disk("write", &dir.join(loss_mark::FILE)))?;
+    }
     let lost = (!damage.is_empty()).then(|| (known.unverified_ranges.clone(), damage));
     if options.unverified_at_birth && (found.state.is_none() || is_restored) {
         event::FolderUnverified { is_restored }.note();
@@ -132,6 +160,11 @@ pub(super) async fn open<D: Device + Clone>(
     let mut apply = |batch, record| replaying.apply(batch, record);
     let from = (known.log_start, known.flushed_through);
     let replayed = replay(dir, id, &files.segments, from, &mut apply).await?;
+    // A snapshot has no such file, but may have been copied into the folder that it is of.
+    let acked_through = if is_restored { 0 } else { last_batch::read(dir, id).await? };
+    replayed.check_reaches(dir, acked_through)?;
+    // The new segment makes its name durable.
+    let last_batch = LastBatch::open(dir, id, acked_through).await?;
     let (log, segments, void) = continue_log(device.clone(), &place, &options, replayed).await?;
     let manifest = write_manifest(device, &place, found, files, &changes).await?;
     for path in void.iter().chain(&unlisted(dir, files, manifest.state())) {
@@ -153,10 +186,11 @@ pub(super) async fn open<D: Device + Clone>(
         view,
         segments,
         obsolete: place.obsolete.clone(),
+        loss,
     };
     let shared = Arc::new(Shared::new(options, log.durable_through(), contents));
     let store = Store::new(shared.clone(), quarantine, place, manifest);
-    Ok(Opened { shared, log, store, cache, lost })
+    Ok(Opened { shared, log, last_batch, store, cache, lost })
 }
 
 /// The tables that could be opened, and what follows from those that could not.

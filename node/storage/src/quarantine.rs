@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `table-<number>.sst` | a damaged table, as it was found; empty if it was missing |
 //! | `values-<number>-<count>` | a small file with `count` keys and objects |
+//! | `log-<number>.log` | a segment of a damaged log, after an operator has accepted the loss |
 //! | `overflow-<count>` | nothing: `count` more objects found no room |
 //! | `acknowledged-<number>/` | files that an operator has acknowledged |
 //!
@@ -110,11 +111,17 @@ impl Engine {
         outcome.await.map_err(io::Error::other)?
     }
 
-    /// Ends the report of all that is in the quarantine. Returns what that was.
+    /// Accepts the loss of entries, and ends the report of all that is in the quarantine. Returns
+    /// what that was.
     #[doc(hidden)]
     pub async fn acknowledge_quarantine(&self) -> io::Result<Counts> {
         let quarantine = self.quarantine.clone();
-        self.in_folder(async move { quarantine.acknowledge().await }).await
+        let shared = self.shared.clone();
+        self.in_folder(async move {
+            shared.loss.clear().await?;
+            quarantine.acknowledge().await
+        })
+        .await
     }
 }
 
@@ -147,7 +154,8 @@ impl Quarantine {
         Ok(())
     }
 
-    /// Keeps the table at `path`, durably, so that its name may be removed. May be repeated.
+    /// Keeps the table or segment at `path`, durably, so that its name may be removed. May be
+    /// repeated.
     pub(super) async fn add_table(&self, path: &Path) -> io::Result<()> {
         let _changing = self.changing.lock().await;
         self.create().await?;

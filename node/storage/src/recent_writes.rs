@@ -5,7 +5,10 @@
 //! after the change. So three writes are kept: the last one before the watcher's previous look, the
 //! first one since, and the latest. A hole spares all three only if it lies between two looks.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use starling_runtime::fs::{self, FileId};
 
 /// The magic and the checksum of a batch or an edit, or the magic of a file.
 pub(crate) const EXCERPT_BYTES: usize = 8;
@@ -16,6 +19,8 @@ const EXCERPTS_MAX: usize = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Excerpt {
     pub(crate) offset: u64,
+    /// Where the write ends.
+    pub(crate) end: u64,
     pub(crate) bytes: [u8; EXCERPT_BYTES],
 }
 
@@ -28,25 +33,45 @@ pub(crate) struct RecentWrites {
 #[derive(Debug, Default)]
 struct NewestFile {
     number: u64,
+    /// `None`: it could not be identified.
+    original: Option<Original>,
     excerpts: Vec<Excerpt>,
+}
+
+/// A file as the engine has created it.
+#[derive(Clone, Debug)]
+pub(crate) struct Original {
+    pub(crate) path: Arc<PathBuf>,
+    pub(crate) id: FileId,
 }
 
 impl Excerpt {
     /// `data` is written at `offset`.
     pub(crate) fn new(offset: u64, data: &[u8]) -> Self {
-        Self { offset, bytes: *data.first_chunk().expect("each write begins with a header") }
+        let bytes = *data.first_chunk().expect("each write begins with a header");
+        Self { offset, end: offset + data.len() as u64, bytes }
     }
 }
 
 impl RecentWrites {
-    /// Notes a durable write to the file `number`.
-    pub(crate) fn note(&self, number: u64, excerpt: Excerpt) {
+    /// Notes that the file `number` was created at `path`, with a first durable write.
+    pub(crate) fn note_new_file(&self, number: u64, path: &Path, excerpt: Excerpt) {
+        let found = fs::sample_cached(path, &[], 0).ok();
+        let original = found.map(|found| Original { path: path.to_owned().into(), id: found.id });
+        *self.lock() = NewestFile { number, original, excerpts: vec![excerpt] };
+    }
+
+    /// Notes a further durable write to the newest file.
+    pub(crate) fn note(&self, excerpt: Excerpt) {
         let mut newest = self.lock();
-        if newest.number != number {
-            *newest = NewestFile { number, excerpts: Vec::new() };
-        }
         newest.excerpts.truncate(EXCERPTS_MAX - 1);
         newest.excerpts.push(excerpt);
+    }
+
+    /// The newest file, and the latest write to it.
+    pub(crate) fn latest(&self) -> Option<(Original, Excerpt)> {
+        let newest = self.lock();
+        Some((newest.original.clone()?, *newest.excerpts.last()?))
     }
 
     /// The number of the newest file that this process has written, or 0.
@@ -71,6 +96,7 @@ impl RecentWrites {
 }
 
 #[cfg(test)]
+#[cfg(not(madsim))]
 mod tests {
     use super::*;
 
@@ -79,7 +105,12 @@ mod tests {
         let writes = RecentWrites::default();
         let look_after = |file, offsets: &[u64]| -> Vec<u64> {
             for offset in offsets {
-                writes.note(file, Excerpt::new(*offset, b"a header"));
+                let excerpt = Excerpt::new(*offset, b"a header");
+                if *offset == 0 {
+                    writes.note_new_file(file, Path::new("missing"), excerpt);
+                } else {
+                    writes.note(excerpt);
+                }
             }
             writes.begin_look(file).iter().map(|excerpt| excerpt.offset).collect()
         };

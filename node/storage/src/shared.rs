@@ -15,6 +15,7 @@ use super::disk_watch::Headroom;
 use super::error::WriteError;
 use super::hints::{HintStore, Hints, Update};
 use super::log::replay::Segment;
+use super::loss_mark::LossMark;
 use super::stats::Stats;
 use super::tree::Tree;
 use super::tree::memtable::Memtable;
@@ -57,6 +58,7 @@ pub(super) struct Contents {
     pub(super) view: View,
     pub(super) segments: Vec<Segment>,
     pub(super) obsolete: Arc<ObsoleteFiles>,
+    pub(super) loss: LossMark,
 }
 
 /// The parts of the state, by owner.
@@ -67,6 +69,7 @@ pub(super) struct Shared {
     pub(super) tree: Arc<Tree>,
     pub(super) hints: HintStore,
     pub(super) verification: Verification,
+    pub(super) loss: LossMark,
     pub(super) headroom: Headroom,
     pub(super) witness: Witness,
     written_since_refused: AtomicU64,
@@ -78,12 +81,13 @@ pub(super) struct Shared {
 impl Shared {
     /// Starts behind batch `durable`, with what was found in the folder.
     pub(super) fn new(options: Options, durable: u64, contents: Contents) -> Self {
-        let Contents { memtable, first_batch, hints, view, segments, obsolete } = contents;
+        let Contents { memtable, first_batch, hints, view, segments, obsolete, loss } = contents;
         let commits = Arc::new(Commits::new(options, durable, segments.into()));
         let memtable = (memtable, first_batch);
         let tree = Arc::new(Tree::new(&options, commits.clone(), memtable, view, obsolete));
         Self {
             options,
+            loss,
             hints: HintStore::new(options, commits.clone(), tree.clone(), hints),
             verification: Verification::new(commits.clone(), tree.clone()),
             commits,

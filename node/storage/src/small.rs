@@ -92,7 +92,8 @@ impl Kind {
         Ok(())
     }
 
-    fn whole(&self, fields: &[u8]) -> Bytes {
+    /// The bytes of a file with these fields.
+    pub(super) fn whole(&self, fields: &[u8]) -> Bytes {
         let mut out = BytesMut::with_capacity(HEADER_BYTES + fields.len());
         out.put_slice(self.magic);
         out.put_u32(self.version);

@@ -75,8 +75,8 @@ fn a_node_takes_no_writes_after_its_files_were_changed_in_place() {
             let older = if is_emptied { Vec::new() } else { std::fs::read(&path).unwrap() };
             assert_eq!(send(node, "PUT /v1/kv/b/before", "", "1").await.0, 200);
             std::fs::write(&path, older).unwrap();
-            // If this write is still taken, it lies behind a hole.
-            send(node, "PUT /v1/kv/b/after", "", "2").await;
+            let after = send(node, "PUT /v1/kv/b/after?timeout_ms=300", "", "2").await;
+            assert!(after.0 >= 500, "{}", after.1);
             until_refused(node, "was truncated or overwritten").await;
             assert_eq!(send(node, "GET /v1/kv/b/before", "", "").await.0, 200);
         }

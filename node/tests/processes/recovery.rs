@@ -350,3 +350,71 @@ fn a_copy_that_was_rebuilt_without_a_replica_proves_no_absence() {
     })
     .unwrap();
 }
+
+#[test]
+fn lost_keys_of_the_only_replica_fail_until_the_loss_is_accepted() {
+    task::block_on(1, async {
+        let mut processes = cluster(1).await;
+        processes.each_key(Method::PUT, 0..200).await;
+        let snapshot = processes.snapshot_of(0);
+        processes.kill_all();
+        let files = std::fs::read_dir(&snapshot).unwrap().map(|entry| entry.unwrap().path());
+        let table = files.filter(|path| path.extension() == Some("sst".as_ref())).max().unwrap();
+        let mut bytes = std::fs::read(&table).unwrap();
+        bytes[100] ^= 1;
+        std::fs::write(&table, &bytes).unwrap();
+        processes.put_back(0, Some(&snapshot));
+
+        // A restart does not accept the loss, and neither does a snapshot of what is left.
+        processes.boot(0);
+        processes.until_printed(0, "status", "n0 has quarantined 1 damaged table").await;
+        processes.kill_all();
+        processes.boot(0);
+        processes.until_printed(0, "status", "n0 has lost data").await;
+        std::fs::remove_dir_all(snapshot).unwrap();
+        let snapshot = processes.snapshot_of(0);
+        processes.kill_all();
+        processes.put_back(0, Some(&snapshot));
+        processes.boot(0);
+        processes.ready().await;
+        let mut client = Client::new(processes.http[0]);
+        for key in 0..200 {
+            let read = client.send(Request::get(format!("/v1/kv/b/{key}")), soon()).await.unwrap();
+            assert!(matches!(read.status, 200 | 503), "{read:?}");
+        }
+        let listing = client.send(Request::get("/v1/kv/b?limit=1000"), soon()).await.unwrap();
+        assert!(listing.status >= 500, "{listing:?}");
+
+        processes.until_printed(0, "quarantine acknowledge", "acknowledged").await;
+        let left = processes.each_key(Method::GET, 0..200).await;
+        assert!((100..200).contains(&left), "{left}");
+    })
+    .unwrap();
+}
+
+#[test]
+fn a_cut_log_stops_the_start_until_the_loss_is_accepted() {
+    task::block_on(1, async {
+        let mut processes = cluster(1).await;
+        processes.each_key(Method::PUT, 0..100).await;
+        processes.kill_all();
+        let data = processes.directory(0);
+        let files = std::fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().path());
+        let newest = files.filter(|path| path.to_string_lossy().contains("/log-")).max().unwrap();
+        let bytes = std::fs::read(&newest).unwrap();
+        std::fs::write(&newest, &bytes[..10_000]).unwrap();
+
+        let fsck = |flags: &[&str]| {
+            let mut command = Command::new(env!("CARGO_BIN_EXE_starling"));
+            command.arg("fsck").args(flags).arg("--data").arg(&data).output().unwrap().status.code()
+        };
+        assert_eq!(fsck(&[]), Some(2));
+        assert!(!serve(&processes.configs[0]).wait().unwrap().success());
+        assert_eq!(fsck(&["--accept-loss"]), Some(0));
+        processes.boot(0);
+        processes.ready().await;
+        let left = processes.each_key(Method::GET, 0..100).await;
+        assert!((10..100).contains(&left), "{left}");
+    })
+    .unwrap();
+}

@@ -116,6 +116,16 @@ impl File {
         .await
     }
 
+    /// Overwrites a few bytes that this process has written lately. Such bytes are in the page
+    /// cache, so that takes no time. Not durable until synced.
+    ///
+    /// # Errors
+    /// Returns the disk's error; part of `data` may have been written.
+    pub fn overwrite_cached(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        let data = Bytes::copy_from_slice(data);
+        apply(self.inner.process, |at| at.disk().overwrite_cached(self.inner.handle, offset, data))
+    }
+
     /// Makes the file's bytes and length durable (`fdatasync`). For its name, use [`sync_dir`].
     ///
     /// # Errors
@@ -217,6 +227,15 @@ pub async fn space(path: &Path) -> io::Result<Space> {
     call(Work::Name, |at| at.disk().space(path)).await
 }
 
+/// Takes all access to a file or folder from other users. A simulated machine has one user, so this
+/// does nothing.
+///
+/// # Errors
+/// None.
+pub async fn make_private(_path: &Path) -> io::Result<()> {
+    Ok(())
+}
+
 /// Tells apart files that exist at the same time. A rename keeps it, and a copy gets another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -244,15 +263,24 @@ pub struct Sample {
 /// # Errors
 /// `NotFound`, `NotADirectory`, `IsADirectory` if a folder is to be read, or the disk's error.
 pub async fn sample(path: &Path, offsets: &[u64], len: usize) -> io::Result<Sample> {
-    call(Work::Name, |at| {
-        let found = at.disk().metadata(path)?;
-        let mut excerpts = Vec::new();
-        for offset in offsets {
-            excerpts.push(at.disk().read_cached(path, *offset, len)?.to_vec());
-        }
-        Ok(Sample { id: FileId { inode: found.inode }, len: found.len, excerpts })
-    })
-    .await
+    call(Work::Name, |at| sample_of(at.disk(), path, offsets, len)).await
+}
+
+/// [`sample`] for bytes that are in the page cache. It takes no time.
+///
+/// # Errors
+/// Like [`sample`].
+pub fn sample_cached(path: &Path, offsets: &[u64], len: usize) -> io::Result<Sample> {
+    at_once(|at| sample_of(at.disk(), path, offsets, len))
+}
+
+fn sample_of(disk: &mut Disk, path: &Path, offsets: &[u64], len: usize) -> io::Result<Sample> {
+    let found = disk.metadata(path)?;
+    let mut excerpts = Vec::new();
+    for offset in offsets {
+        excerpts.push(disk.read_cached(path, *offset, len)?.to_vec());
+    }
+    Ok(Sample { id: FileId { inode: found.inode }, len: found.len, excerpts })
 }
 
 /// Renames the file at `from` to `to` in one step, replacing a file that was there. Durable after

@@ -31,8 +31,8 @@
 //! - If no other home replica is live, nothing is verified. A wiped node that is cut off would else
 //!   answer that its keys do not exist. This costs a new cluster its reads (not its writes) until a
 //!   second home replica is there, which a quorum needs anyway.
-//! - A partition without other home replicas (N=1) is verified at once: no exchange could repair
-//!   it.
+//! - A partition without other home replicas (N=1) is verifiable at once: no exchange could repair
+//!   it. If it has lost data, the node first waits for an operator to accept that.
 //! - An exchange that began before the last loss of data does not count
 //!   ([`resets`](Schedule::resets)).
 //!
@@ -518,11 +518,16 @@ impl Schedule {
         comparison.due_at = now + pause;
     }
 
+    /// True if `partition` has no other home replica.
+    pub fn is_sole_copy(&self, partition: u32) -> bool {
+        self.comparisons_of(partition).next().is_none()
+    }
+
     /// Unverified partitions that count as verified now, given which nodes are live.
     pub fn verifiable(&self, is_live: impl Fn(NodeIndex) -> bool) -> Vec<u32> {
         let is_verifiable = |partition: &u32| {
             let is_open = |comparison: &Comparison| comparison.reason == Reason::Incomplete;
-            let has_others = self.comparisons_of(*partition).next().is_some();
+            let has_others = !self.is_sole_copy(*partition);
             let has_exchanged =
                 self.comparisons_of(*partition).any(|(_, comparison)| !is_open(comparison));
             let must_wait = self

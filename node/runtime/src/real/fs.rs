@@ -4,8 +4,8 @@
 //! they do: [`File::read_at`] if the page cache has the bytes, and [`File::write_all_at_and_sync`].
 
 use std::fs::{File as StdFile, OpenOptions as StdOptions, TryLockError};
-use std::io::{self, Read, Seek, SeekFrom};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
@@ -31,6 +31,10 @@ const READ_AT_ONCE_BYTES_MAX: usize = 64 << 10;
 /// How often a read that misses the page cache is tried again before the blocking pool gets it.
 const READ_RETRIES: usize = 2;
 
+/// The modes of new files and folders: other users of the machine get no access.
+const FILE_MODE: u32 = 0o600;
+const FOLDER_MODE: u32 = 0o700;
+
 /// Bytes that are freed at once.
 const FREE_BYTES: u64 = 1 << 20;
 
@@ -41,7 +45,8 @@ pub enum OpenMode {
     Read,
     /// Read and write; the file must exist.
     ReadWrite,
-    /// Read and write; the file must not exist. Its name is durable after [`sync_dir`].
+    /// Read and write; the file must not exist. Only this user may read it. Its name is durable
+    /// after [`sync_dir`].
     CreateNew,
 }
 
@@ -100,7 +105,9 @@ impl File {
             match mode {
                 OpenMode::Read => options.read(true),
                 OpenMode::ReadWrite => options.read(true).write(true),
-                OpenMode::CreateNew => options.read(true).write(true).create_new(true),
+                OpenMode::CreateNew => {
+                    options.read(true).write(true).create_new(true).mode(FILE_MODE)
+                }
             };
             Ok(File { inner: Arc::new(options.open(path)?) })
         })
@@ -179,6 +186,15 @@ impl File {
             .unwrap_or_else(|_| Err(ending()))
     }
 
+    /// Overwrites a few bytes that this process has written lately, on the calling thread. Such
+    /// bytes are in the page cache, so that takes no wait for the disk. Not durable until synced.
+    ///
+    /// # Errors
+    /// Returns the disk's error; part of `data` may have been written.
+    pub fn overwrite_cached(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.inner.write_all_at(data, offset)
+    }
+
     /// Makes the file's bytes and length durable (`fdatasync`). For its name, use [`sync_dir`].
     ///
     /// # Errors
@@ -223,12 +239,29 @@ impl File {
     }
 }
 
-/// Creates the folder at `path` and its missing parents.
+/// Creates the folder at `path` and its missing parents. Only this user may enter them.
 ///
 /// # Errors
 /// `NotADirectory`, `PermissionDenied`, `StorageFull`.
 pub async fn create_dir_all(path: &Path) -> io::Result<()> {
-    on_path(path, std::fs::create_dir_all).await
+    on_path(path, |path| std::fs::DirBuilder::new().recursive(true).mode(FOLDER_MODE).create(path))
+        .await
+}
+
+/// Takes all access to a file or folder from its group and from other users, if other users have
+/// any. So a mode that an operator has chosen for a group stays.
+///
+/// # Errors
+/// `NotFound`; `PermissionDenied` if it belongs to another user.
+pub async fn make_private(path: &Path) -> io::Result<()> {
+    on_path(path, |path| {
+        let mode = path.metadata()?.mode();
+        if mode & 0o007 == 0 {
+            return Ok(());
+        }
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode & !0o077))
+    })
+    .await
 }
 
 /// Returns the entries of a folder, sorted by name.
@@ -295,20 +328,25 @@ pub struct Sample {
 /// `NotFound`, `NotADirectory`, `IsADirectory` if a folder is to be read, or the disk's error.
 pub async fn sample(path: &Path, offsets: &[u64], len: usize) -> io::Result<Sample> {
     let offsets = offsets.to_vec();
-    on_path(path, move |path| {
-        let mut file = StdFile::open(path)?;
-        let mut excerpts = Vec::new();
-        for offset in offsets {
-            let mut excerpt = Vec::new();
-            file.seek(SeekFrom::Start(offset))?;
-            (&file).take(len as u64).read_to_end(&mut excerpt)?;
-            excerpts.push(excerpt);
-        }
-        let found = file.metadata()?;
-        let id = FileId { device: found.dev(), inode: found.ino() };
-        Ok(Sample { id, len: found.len(), excerpts })
-    })
-    .await
+    on_path(path, move |path| sample_cached(&path, &offsets, len)).await
+}
+
+/// [`sample`] on the calling thread, for bytes that are in the page cache.
+///
+/// # Errors
+/// Like [`sample`].
+pub fn sample_cached(path: &Path, offsets: &[u64], len: usize) -> io::Result<Sample> {
+    let file = StdFile::open(path)?;
+    let found = file.metadata()?;
+    let mut excerpts = Vec::new();
+    for offset in offsets {
+        let left = found.len().saturating_sub(*offset);
+        let mut excerpt = vec![0; len.min(usize::try_from(left).unwrap_or(len))];
+        file.read_exact_at(&mut excerpt, *offset)?;
+        excerpts.push(excerpt);
+    }
+    let id = FileId { device: found.dev(), inode: found.ino() };
+    Ok(Sample { id, len: found.len(), excerpts })
 }
 
 /// Renames the file at `from` to `to` in one step, replacing a file that was there. Durable after

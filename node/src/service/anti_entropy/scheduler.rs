@@ -185,7 +185,17 @@ impl Scheduler {
         if self.verification.is_some() {
             return;
         }
-        let verifiable = shared.schedule().verifiable(|node| is_expected(shared, node, now));
+        let mut verifiable = shared.schedule().verifiable(|node| is_expected(shared, node, now));
+        // Nothing brings back what a sole copy has lost. If it counted as verified, its lost keys
+        // would look as if they had never been written.
+        if engine.has_unacknowledged_damage() && !mutant("sole-copy-hides-its-loss") {
+            let schedule = shared.schedule();
+            verifiable.retain(|partition| !schedule.is_sole_copy(*partition));
+            // The other keys can be served meanwhile.
+            if unverified.iter().all(|partition| schedule.is_sole_copy(*partition)) {
+                shared.is_ready.store(true, Ordering::Release);
+            }
+        }
         if !verifiable.is_empty() {
             let ranges = ranges(replica, &verifiable);
             for range in &ranges {

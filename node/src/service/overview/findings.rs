@@ -187,6 +187,19 @@ fn old_hints(state: &State) -> Vec<Finding> {
 fn unverified(state: &State) -> Vec<Finding> {
     let comparing = state.nodes.iter().filter_map(|node| {
         let report = node.report().filter(|report| report.unverified > 0)?;
+        // Nothing can be compared, so only damage keeps a partition unverified for long.
+        if state.ring.copies == 1 {
+            return Some(Finding {
+                what: format!("{} has lost data, or has not verified it yet", node.name),
+                since: None,
+                todo: format!(
+                    "Reads may fail in {} of {} partitions. If that lasts, a table is damaged: \
+                     restore a snapshot, or accept the loss with `starling quarantine acknowledge` \
+                     and the address of {}.",
+                    report.unverified, report.held, node.name
+                ),
+            });
+        }
         Some(Finding {
             what: format!("{} compares its data with the other copies", node.name),
             since: None,

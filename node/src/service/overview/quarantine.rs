@@ -47,7 +47,8 @@ impl Quarantined {
     /// The findings about the node called `name`.
     pub(super) fn findings(self, name: &str) -> Vec<Finding> {
         let tables = "Entries that could not be salvaged are lost unless another replica or a \
-                      backup has them.";
+                      backup has them. Without another replica, reads of their range fail until \
+                      you accept the loss.";
         let values = "They are from an older or damaged copy, and seem to be deleted or held \
                       elsewhere. Or they were acked under an outdated bucket policy, and their \
                       keys have other values. `starling quarantine export` prints them.";

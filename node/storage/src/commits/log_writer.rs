@@ -21,6 +21,8 @@ use tokio::sync::Mutex;
 
 use super::Commits;
 use super::group_commit::{Next, Written};
+use crate::disk_watch::presence::Guard;
+use crate::last_batch::LastBatch;
 use crate::log::append::{Device, Log};
 use crate::log::format::{Batch, Place};
 use starling_domain::event;
@@ -41,7 +43,16 @@ pub(crate) trait InlineWriter: fmt::Debug + Send + Sync {
 /// The log. Clones share it, and one of them writes at a time.
 #[derive(Debug)]
 pub(crate) struct LogWriter<D> {
-    log: Arc<Mutex<Log<D>>>,
+    log: Arc<Mutex<CheckedLog<D>>>,
+}
+
+/// The log, and what keeps a loss of its files from going unnoticed.
+#[derive(Debug)]
+struct CheckedLog<D> {
+    log: Log<D>,
+    guard: Guard,
+    /// `None` once the log is closed.
+    last_batch: Option<LastBatch>,
 }
 
 impl<D> Clone for LogWriter<D> {
@@ -74,7 +85,8 @@ impl<D: Device> InlineWriter for LogWriter<D> {
 }
 
 impl<D: Device> LogWriter<D> {
-    pub(crate) fn new(log: Log<D>) -> Self {
+    pub(crate) fn new(log: Log<D>, guard: Guard, last_batch: LastBatch) -> Self {
+        let log = CheckedLog { log, guard, last_batch: Some(last_batch) };
         Self { log: Arc::new(Mutex::new(log)) }
     }
 
@@ -82,7 +94,13 @@ impl<D: Device> LogWriter<D> {
     /// ticket still holds this writer.
     pub(crate) async fn run(&self, commits: &Commits) {
         self.write_all(commits).await;
-        self.log.lock().await.close();
+        let mut checked = self.log.lock().await;
+        checked.log.close();
+        if let Some(last_batch) = checked.last_batch.take()
+            && let Err(error) = last_batch.close().await
+        {
+            tracing::debug!(%error, "closed without a durable note of the last batch");
+        }
     }
 
     async fn write_all(&self, commits: &Commits) {
@@ -110,8 +128,8 @@ impl<D: Device> LogWriter<D> {
 }
 
 /// Declares the last batch durable, so that damage to it is not taken for a torn write.
-async fn declare_last<D: Device>(log: &mut Log<D>) {
-    if log.last_is_undeclared() {
+async fn declare_last<D: Device>(CheckedLog { log, guard, .. }: &mut CheckedLog<D>) {
+    if log.last_is_undeclared() && guard.objection().is_none() {
         let mut mark = Batch::new(log.durable_through() + 1, BytesMut::new());
         if let Err(error) = log.write(&mut mark).await {
             tracing::debug!(%error, "closed without the last mark");
@@ -125,12 +143,18 @@ async fn declare_last<D: Device>(log: &mut Log<D>) {
 /// The batch, if it failed and the engine closes.
 async fn write<D: Device>(
     commits: &Commits,
-    log: &mut Log<D>,
+    checked: &mut CheckedLog<D>,
     mut batch: Batch,
 ) -> Result<(), Batch> {
     event::BatchBegun { batch: batch.number }.note();
-    match persist(commits, log, &mut batch).await {
+    let CheckedLog { log, guard, last_batch } = checked;
+    match persist(commits, log, guard, &mut batch).await {
         Some(written) => {
+            if let Some(last_batch) = last_batch
+                && batch.records > 0
+            {
+                last_batch.note(batch.number);
+            }
             if event::ARE_READ {
                 crate::witness::trust(event::Promise::BATCH, &log.path());
             }
@@ -146,6 +170,7 @@ async fn write<D: Device>(
 async fn persist<D: Device>(
     commits: &Commits,
     log: &mut Log<D>,
+    guard: &Guard,
     batch: &mut Batch,
 ) -> Option<Written> {
     if commits.wants_segment.swap(false, Ordering::AcqRel) {
@@ -158,17 +183,21 @@ async fn persist<D: Device>(
         let path = log.path();
         let started = time::now();
         commits.lock().is_syncing = true;
-        let Err(error) = log.write(batch).await else {
+        let outcome = match guard.objection() {
+            Some(objection) => Err(objection),
+            None => log.write(batch).await.map_err(|error| format!("{}: {error}", path.display())),
+        };
+        let Err(error) = outcome else {
             if has_stalled {
                 event::LogRecovered { batch: batch.number }.note();
                 tracing::info!(path = %log.path().display(), "the log is written again");
             }
             return Some(written(before, log.end(), time::now().since(started)));
         };
-        if commits.stall(format!("{}: {error}", path.display())) {
+        if commits.stall(error.clone()) {
             has_stalled = true;
             event::LogStalled { batch: batch.number }.note();
-            tracing::warn!(path = %path.display(), %error, "the log cannot be written; retrying");
+            tracing::warn!(%error, "the log cannot be written; retrying");
         }
         if commits.is_closing() {
             return None;

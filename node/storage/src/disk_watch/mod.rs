@@ -10,7 +10,7 @@
 
 mod hang;
 mod headroom;
-mod presence;
+pub(crate) mod presence;
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
 //! Notices that another program has removed, replaced or overwritten the files of the running node.
 //!
-//! Writes to an open file succeed although it has no name, and a restart finds none of them. They
-//! are still acked for up to one [`LOOK_EVERY`]: a check at each sync would slow all writes down.
+//! Writes to an open file succeed although it has no name, and a restart finds none of them. So a
+//! [`Guard`] checks the open files and the identity before each batch. A [`Watch`] looks every
+//! [`LOOK_EVERY`], also while the node is idle, and at the closed segments too.
 //!
 //! A copy has the name of its original, so the files that the engine has open are compared by id.
 //! A change in place keeps the id, so their [recent writes](crate::recent_writes) are read back.
@@ -21,6 +22,14 @@ use crate::shared::Shared;
 use crate::{Engine, identity};
 use starling_runtime::fs::{self, FileId};
 use starling_runtime::mutant;
+
+/// Checks that a restart would find the next batch.
+#[derive(Debug)]
+pub(crate) struct Guard {
+    identity_path: PathBuf,
+    log_writes: Arc<RecentWrites>,
+    manifest_writes: Arc<RecentWrites>,
+}
 
 /// Watches the files that a restart needs to find new writes.
 pub(super) struct Watch {
@@ -44,7 +53,6 @@ enum Part {
 }
 
 /// What a look must find.
-#[derive(Default)]
 struct Need {
     /// False: a copy would do, since the engine adds nothing to it.
     same_file: bool,
@@ -61,9 +69,87 @@ enum Presence {
     Overwritten,
 }
 
+impl Presence {
+    /// Why this keeps the node from taking writes, and what to do. `None`: it does not.
+    fn reason(self, path: &Path) -> Option<String> {
+        let name = path.display();
+        let what = match self {
+            Self::InPlace => return None,
+            Self::Missing => {
+                "was removed or moved while the node ran; move it back, or stop the node and run \
+                 `starling fsck`"
+            }
+            Self::Replaced => {
+                "was replaced while the node ran; move the original back, or restart the node"
+            }
+            Self::Overwritten => {
+                "was truncated or overwritten while the node ran; export the data if no other node \
+                 has it, then stop the node and run `starling fsck`"
+            }
+        };
+        Some(format!("{name} {what}"))
+    }
+}
+
+impl Guard {
+    pub(crate) fn new(engine: &Engine) -> Self {
+        Self {
+            identity_path: engine.folder.join(identity::FILE),
+            log_writes: engine.log_writes.clone(),
+            manifest_writes: engine.manifest_writes.clone(),
+        }
+    }
+
+    /// Why no batch may be written now. It reads only bytes that the engine has written lately, so
+    /// it does not wait for the disk. Damage after this call is like damage after the ack.
+    pub(crate) fn objection(&self) -> Option<String> {
+        if mutant("lost-log-takes-writes") {
+            return None;
+        }
+        Self::of_newest_file(&self.log_writes)
+            .or_else(|| Self::of_newest_file(&self.manifest_writes))
+            .or_else(|| self.of_identity())
+    }
+
+    fn of_newest_file(writes: &RecentWrites) -> Option<String> {
+        let (original, excerpt) = writes.latest()?;
+        let presence = match fs::sample_cached(&original.path, &[excerpt.offset], EXCERPT_BYTES) {
+            Ok(found) if found.id != original.id => Presence::Replaced,
+            Ok(found) if found.len < excerpt.end || found.excerpts != [excerpt.bytes] => {
+                Presence::Overwritten
+            }
+            Ok(_) => return None,
+            Err(error) if error.kind() == ErrorKind::NotFound => Presence::Missing,
+            // Any other error says nothing about the file.
+            Err(_) => return None,
+        };
+        // The engine itself may have gone on in a new file meanwhile, and removed this one.
+        let (newest, _) = writes.latest()?;
+        if newest.path != original.path {
+            return None;
+        }
+        presence.reason(&original.path)
+    }
+
+    fn of_identity(&self) -> Option<String> {
+        let path = &self.identity_path;
+        let presence = match fs::sample_cached(path, &[0], identity::BYTES_MAX) {
+            Ok(found) if identity::is_whole(&found.excerpts[0]) => Presence::InPlace,
+            Ok(_) => Presence::Overwritten,
+            Err(error) if error.kind() == ErrorKind::NotFound => Presence::Missing,
+            Err(_) => return None,
+        };
+        presence.reason(path)
+    }
+}
+
 impl Need {
     fn original(excerpts: Vec<Excerpt>) -> Self {
         Self { same_file: true, len_min: 0, excerpts }
+    }
+
+    fn identity() -> Self {
+        Self { same_file: false, len_min: 0, excerpts: vec![Excerpt::new(0, identity::MAGIC)] }
     }
 
     fn closed_segment(segment: &Segment) -> Self {
@@ -107,7 +193,7 @@ impl Watch {
     fn next_round(&mut self) -> BTreeMap<Part, Need> {
         let mut round = BTreeMap::from([
             (Part::Folder, Need::original(Vec::new())),
-            (Part::Identity, Need { len_min: 1, ..Need::default() }),
+            (Part::Identity, Need::identity()),
         ]);
         if let number @ 1.. = self.manifest_writes.file_number() {
             let excerpts = self.manifest_writes.begin_look(number);
@@ -167,22 +253,10 @@ impl Watch {
     /// It does not help if the engine goes on in a new file: that one continues the lost one.
     async fn refuse_writes_until_back(&mut self, part: Part, need: &Need) {
         let path = self.path(part);
-        let name = path.display();
         while !self.shared.commits.is_closing() && !mutant("lost-log-takes-writes") {
             match self.look(part, need).await {
                 Ok(Presence::InPlace) => return,
-                Ok(Presence::Missing) => self.set_reason(Some(format!(
-                    "{name} was removed or moved while the node ran; move it back, or restart the \
-                     node with an empty data directory"
-                ))),
-                Ok(Presence::Replaced) => self.set_reason(Some(format!(
-                    "{name} was replaced while the node ran; move the original back, or restart \
-                     the node"
-                ))),
-                Ok(Presence::Overwritten) => self.set_reason(Some(format!(
-                    "{name} was truncated or overwritten while the node ran; export the data if no \
-                     other node has it, and restart the node with an empty data directory"
-                ))),
+                Ok(presence) => self.set_reason(presence.reason(&path)),
                 Err(_) => {}
             }
             self.shared.commits.pause(LOOK_EVERY).await;

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use super::{Finding, Outcome, Report};
 use crate::hints::Hints;
+use crate::identity;
+use crate::last_batch;
 use crate::log::format::{Place, SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::log::record::Record;
 use crate::log::replay::{Replayed, replay};
@@ -17,7 +19,7 @@ use starling_domain::causality::NodeId;
 use starling_runtime::fs::{File, OpenMode};
 
 /// Reads the folder's id from the newest segment with a valid header.
-pub(super) async fn folder_id(dir: &Path, files: &Files) -> Option<NodeId> {
+pub(crate) async fn folder_id(dir: &Path, files: &Files) -> Option<NodeId> {
     for number in files.segments.iter().rev() {
         let path = segment_path(dir, *number);
         let Ok(file) = File::open(&path, OpenMode::Read).await else { continue };
@@ -90,7 +92,15 @@ async fn replayed(
         }
     };
     let from = (state.log_start, state.flushed_through);
-    let replayed = replay(dir, id, &files.segments, from, &mut apply).await;
+    let is_restored = matches!(identity::look_at_marker(dir).await, Ok(Some(_)));
+    let replayed = async {
+        let replayed = replay(dir, id, &files.segments, from, &mut apply).await?;
+        if !is_restored {
+            replayed.check_reaches(dir, last_batch::read(dir, id).await?)?;
+        }
+        Ok(replayed)
+    };
+    let replayed = replayed.await;
     report.hints = hints.stats();
     report.counts.unflushed = unflushed;
     match replayed {

@@ -15,10 +15,10 @@
 //!   the hints.
 //! - It lists at most [`FINDINGS_MAX`] findings and counts the others.
 //!
-//! What it cannot tell, like the [log](super::log): whether a crash interrupted the write of the
-//! last, unproven batch, or the batch rotted later.
+//! What it cannot tell, like the [log](super::log): whether a power loss interrupted the write of
+//! the last, unproven batch, or the batch rotted later.
 
-mod log;
+pub(crate) mod log;
 mod tables;
 
 use std::path::{Path, PathBuf};

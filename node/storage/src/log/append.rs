@@ -172,12 +172,12 @@ impl<D: Device> Log<D> {
         let data = self.encode_segment(number, nonce, carried);
         let path = segment_path(&self.start.folder, number);
         let end = data.len() as u64;
+        let excerpt = Excerpt::new(0, &data);
         let data = fill(data, zeros.min(self.room_to_fill(end)));
         let filled = data.len() as u64;
-        let excerpt = Excerpt::new(0, &data);
         match self.device.create(&path, data.freeze()).await {
             Ok(file) => {
-                self.recent_writes.note(number, excerpt);
+                self.recent_writes.note_new_file(number, &path, excerpt);
                 self.open = Some(OpenSegment { file, nonce, filled });
                 self.start.end = Place { segment: number, offset: end };
                 self.declared = self.start.durable_through;
@@ -218,7 +218,7 @@ impl<D: Device> Log<D> {
         batch.buffer = data.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
         batch.buffer.truncate(bytes);
         if written.is_ok() {
-            self.recent_writes.note(self.start.end.segment, Excerpt::new(at, &batch.buffer));
+            self.recent_writes.note(Excerpt::new(at, &batch.buffer));
         } else if !mutant("failed-sync-is-ignored") {
             written?;
         }

@@ -84,9 +84,12 @@
 //! new segment and never appends to an old one. The new header says where the old segment ends, so
 //! a torn write there cannot come back either.
 //!
-//! What it cannot tell: bit rot in the last batch before a crash looks like a torn write, and is
-//! cut. An orderly close therefore ends with an empty batch, which proves that the last one was
-//! durable.
+//! **The log must reach its last acked batch.** The file `last-batch` names that batch, so a log
+//! whose end is cut off, rotten or missing is damaged.
+//!
+//! What it cannot tell: a power loss may set that file back by some seconds. Damage to the batches
+//! of that time, with no valid batch behind it, looks like a torn write and is cut. An orderly
+//! close ends with an empty batch, which proves that the last one was durable.
 
 pub(super) mod append;
 pub(super) mod format;

@@ -113,6 +113,22 @@ pub(crate) async fn replay(
     Ok(replayed)
 }
 
+impl Replayed {
+    /// Checks that the log in `folder` has every batch through `last_batch`, which was acked.
+    ///
+    /// # Errors
+    /// [`OpenError::Damaged`].
+    pub(crate) fn check_reaches(&self, folder: &Path, last_batch: u64) -> Result<(), OpenError> {
+        let valid_through = self.durable_through + self.unproven.len() as u64;
+        if valid_through >= last_batch || mutant("lost-end-of-log-is-not-noticed") {
+            return Ok(());
+        }
+        let what = "acked writes are missing: the log's end is cut off, or a later segment is gone";
+        let path = segment_path(folder, self.end.segment.max(1));
+        Err(OpenError::damaged(&path, self.end.offset, what))
+    }
+}
+
 /// An end in the log: an offset in a segment, and the last batch before it.
 #[derive(Clone, Copy, Debug)]
 struct Until {

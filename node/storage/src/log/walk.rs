@@ -1,11 +1,11 @@
 //! Finds all valid batches of a segment, also those behind damage.
 //!
 //! [Replay](super::replay) stops at the first damage: the log cannot be opened then. This module
-//! tells people how much is damaged. Nothing else relies on it.
+//! tells people how much is damaged, and finds what is left once they accept the loss.
 
 use std::path::Path;
 
-use super::format::{SEGMENT_HEADER_BYTES, SegmentHeader};
+use super::format::{Batch, SEGMENT_HEADER_BYTES, SegmentHeader};
 use super::replay::{batch_at, next_magic, read_header};
 use super::window::Window;
 use crate::error::OpenError;
@@ -63,6 +63,23 @@ pub(crate) async fn walk(path: &Path, number: u64, id: NodeId) -> Result<Walked,
             }
         }
     }
+}
+
+/// All batches in the file at `path` whose checksums are right, even if its header is not.
+pub(crate) async fn valid_batches(path: &Path) -> Result<Vec<Batch>, OpenError> {
+    let mut file = Window::open(path).await?;
+    let mut batches = Vec::new();
+    let mut at = 0;
+    while let Some(found) = next_magic(&mut file, at, &mut 0).await? {
+        let Some((header, bytes)) = batch_at(&mut file, found).await? else {
+            at = found + 1;
+            continue;
+        };
+        let buffer = bytes[..].into();
+        batches.push(Batch { number: header.number, records: header.records, buffer });
+        at = found + header.total_bytes() as u64;
+    }
+    Ok(batches)
 }
 
 /// The bytes behind a valid batch.

@@ -136,7 +136,6 @@ pub(super) struct Manifest<D> {
 /// The file that takes the next edit.
 #[derive(Debug)]
 struct Open {
-    number: u64,
     path: PathBuf,
     file: File,
     nonce: u64,
@@ -245,7 +244,7 @@ impl<D: Device> Manifest<D> {
             self.void.push(open.path);
             return Err(error);
         }
-        self.recent_writes.note(open.number, excerpt);
+        self.recent_writes.note(excerpt);
         open.last += 1;
         open.bytes += bytes;
         open.marked = changes.is_empty();
@@ -266,18 +265,9 @@ impl<D: Device> Manifest<D> {
         let excerpt = Excerpt::new(0, &data);
         match self.device.create(&path, data.freeze()).await {
             Ok(file) => {
+                self.recent_writes.note_new_file(number, &path, excerpt);
                 let initial_bytes = bytes;
-                let open = Open {
-                    number,
-                    path,
-                    file,
-                    nonce,
-                    last: 1,
-                    bytes,
-                    initial_bytes,
-                    marked: false,
-                };
-                self.recent_writes.note(number, excerpt);
+                let open = Open { path, file, nonce, last: 1, bytes, initial_bytes, marked: false };
                 event::ManifestCreated { manifest: number }.note();
                 if state.unverified_ranges.ranges().is_empty() {
                     self.open = Some(open);

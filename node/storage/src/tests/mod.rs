@@ -7,6 +7,7 @@ mod failure;
 mod fsck;
 mod hints;
 mod identity;
+mod lost_log;
 mod model;
 mod quarantine;
 mod salvage;
@@ -116,13 +117,15 @@ async fn settle(engine: &Engine) {
     }
 }
 
-/// The bytes of every file of a folder, by name, as a crash of the process would leave them.
+/// The bytes of every file of a folder, by name, as a power loss may leave them: all is synced but
+/// the file `last-batch`.
 type Image = BTreeMap<String, Vec<u8>>;
 
 async fn image(dir: &Path) -> Image {
     'again: loop {
         let mut files = Image::new();
-        for entry in fs::read_dir(dir).await.unwrap().into_iter().filter(|entry| !entry.is_dir) {
+        let entries = fs::read_dir(dir).await.unwrap().into_iter();
+        for entry in entries.filter(|entry| !entry.is_dir && entry.name != "last-batch") {
             let file = match File::open(&dir.join(&entry.name), OpenMode::Read).await {
                 Ok(file) => file,
                 // The engine removes obsolete files at any time.

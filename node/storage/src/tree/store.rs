@@ -179,7 +179,8 @@ impl<D: Device> Store<D> {
         for live in version.tables() {
             if live.is_damaged() && tables.contains(&live.meta.id) {
                 let path = live.file.table.path().to_path_buf();
-                let kept = self.quarantine.add_table(&path).await;
+                let marked = self.shared.loss.save_in(&self.place.folder).await;
+                let kept = marked.and(self.quarantine.add_table(&path).await);
                 kept.map_err(|source| TableError::Write { doing: "quarantine", path, source })?;
             }
         }

@@ -54,6 +54,9 @@ pub(crate) struct Damage {
 impl Shared {
     /// Notes damage. Its ranges are unverified when this returns, and soon in the manifest too.
     pub(crate) fn note_damage(self: &Arc<Self>, damage: &[Damage]) {
+        if !damage.is_empty() {
+            self.loss.set();
+        }
         let ranges: Vec<TokenRange> = damage.iter().map(|damage| damage.range).collect();
         let Some((before, new)) = self.verification.mark_unverified(&ranges) else { return };
         let shared = self.clone();

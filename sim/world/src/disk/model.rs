@@ -184,6 +184,22 @@ impl Disk {
         Ok(self.file_mut(id)?.read(offset, len))
     }
 
+    /// Writes `data` over bytes that the file has. Injected write errors spare it: it would use up
+    /// those that are meant for the writes beside it.
+    pub(crate) fn overwrite_cached(
+        &mut self,
+        handle: HandleId,
+        offset: u64,
+        data: Bytes,
+    ) -> io::Result<()> {
+        let id = self.writable(handle)?;
+        if offset.saturating_add(data.len() as u64) > self.len(handle)? {
+            return self.write(handle, offset, data);
+        }
+        let seq = self.next();
+        self.change(id, |file| file.write(seq, offset as usize, data, true))
+    }
+
     /// True if this read needs no access to the device.
     pub fn is_in_memory(&self, handle: HandleId, offset: u64, len: usize) -> bool {
         self.handles.get(&handle).is_none_or(|handle| match &self.inode(handle.inode).body {

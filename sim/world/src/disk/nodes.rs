@@ -29,6 +29,8 @@ pub struct Attributes {
     /// `None`: it was made on this disk.
     #[doc(hidden)]
     pub origin: Option<Box<Origin>>,
+    /// The real file whose bytes it got when the disk was new.
+    pub copy_of: Option<PathBuf>,
 }
 
 /// The entry of an image from which an inode was [adopted](Disk::adopt).

@@ -1,0 +1,146 @@
+//! Tests of a log whose files another program has cut, removed or replaced.
+
+use std::os::unix::fs::PermissionsExt as _;
+
+use super::*;
+use crate::fsck::{self, Verdict};
+use crate::log::format::BATCH_MAGIC;
+use crate::{Salvaged, accept_loss};
+
+const OLDER: &str = "log-0000000001.log";
+const NEWEST: &str = "log-0000000002.log";
+
+/// A killed engine that has acked the keys 0 to 2 in one segment, and 3 to 5 in the next.
+async fn killed() -> Image {
+    let dir = temp_dir();
+    let engine = open(dir.path(), plain()).await;
+    for n in 0..3 {
+        put(&engine, n, "value").await;
+    }
+    engine.close().await.unwrap();
+    let engine = open(dir.path(), plain()).await;
+    for n in 3..6 {
+        put(&engine, n, "value").await;
+    }
+    let mut files = image(dir.path()).await;
+    let last_batch = fs::read(dir.path().join("last-batch")).await.unwrap();
+    files.insert("last-batch".to_owned(), last_batch);
+    files
+}
+
+/// Where the batch with this place among those of a segment begins.
+fn batch_at(segment: &[u8], place: usize) -> usize {
+    (0..segment.len()).filter(|at| segment[*at..].starts_with(&BATCH_MAGIC)).nth(place).unwrap()
+}
+
+fn cut_newest(files: &mut Image, batches: usize, more_bytes: usize) {
+    let segment = files.get_mut(NEWEST).unwrap();
+    segment.truncate(batch_at(segment, batches) + more_bytes);
+}
+
+fn flip_in_batch(files: &mut Image, name: &str, place: usize) {
+    let segment = files.get_mut(name).unwrap();
+    let at = batch_at(segment, place) + 50;
+    segment[at] ^= 1;
+}
+
+#[test]
+fn each_loss_is_refused_until_it_is_accepted_and_the_rest_is_kept() {
+    type Harm = fn(&mut Image);
+    let cases: [(&str, Harm, &[u64]); 8] = [
+        ("a cut between batches", |files| cut_newest(files, 1, 0), &[0, 1, 2, 3]),
+        ("a cut in the last batch", |files| cut_newest(files, 2, 50), &[0, 1, 2, 3, 4]),
+        ("rot in the last batch", |files| flip_in_batch(files, NEWEST, 2), &[0, 1, 2, 3, 4]),
+        ("rot in an early batch", |files| flip_in_batch(files, OLDER, 1), &[0, 2, 3, 4, 5]),
+        ("no newest segment", |files| drop(files.remove(NEWEST)), &[0, 1, 2]),
+        ("no older segment", |files| drop(files.remove(OLDER)), &[3, 4, 5]),
+        ("no log", |files| files.retain(|name, _| !name.starts_with("log-")), &[]),
+        ("junk", |files| files.get_mut("identity").unwrap().fill(1), &[0, 1, 2, 3, 4, 5]),
+    ];
+    run(async {
+        let whole = killed().await;
+        for (name, harm, left) in cases {
+            let mut files = whole.clone();
+            harm(&mut files);
+            let dir = folder(&files).await;
+            assert_eq!(
+                fsck::check(dir.path()).await.unwrap().verdict(),
+                Verdict::Refuses,
+                "{name}"
+            );
+            damage(Engine::open(dir.path(), CLUSTER, plain()).await);
+
+            let Salvaged { records, lost_batches } =
+                accept_loss(dir.path(), CLUSTER).await.unwrap();
+            assert_eq!((records, lost_batches > 0), (left.len() as u64, left.len() < 6), "{name}");
+            // As after a crash of the command.
+            assert_eq!(accept_loss(dir.path(), CLUSTER).await.unwrap().records, records);
+            assert_eq!(
+                fsck::check(dir.path()).await.unwrap().verdict(),
+                Verdict::Healthy,
+                "{name}"
+            );
+            let mut expected: Contents = left.iter().map(|n| (key(*n), object("value"))).collect();
+            for later in 10..12 {
+                let engine = open(dir.path(), plain()).await;
+                assert_eq!(contents(&engine).await, expected, "{name}");
+                put(&engine, later, "later").await;
+                expected.insert(key(later), object("later"));
+                engine.close().await.unwrap();
+            }
+        }
+    });
+}
+
+#[test]
+fn a_torn_note_of_the_last_batch_loses_nothing() {
+    run(async {
+        let mut files = killed().await;
+        files.get_mut("last-batch").unwrap()[20] ^= 1;
+        let dir = folder(&files).await;
+        assert_eq!(contents(&open(dir.path(), plain()).await).await.len(), 6);
+    });
+}
+
+#[test]
+fn the_first_write_after_a_change_of_a_file_waits_until_that_is_undone() {
+    run(async {
+        for name in ["identity", OLDER, "manifest-0000000001.log"] {
+            let dir = temp_dir();
+            let engine = open(dir.path(), plain()).await;
+            put(&engine, 1, "before").await;
+            let path = dir.path().join(name);
+            let whole = fs::read(&path).await.unwrap();
+            fs::write(&path, &whole[..whole.len() - 1]).await.unwrap();
+
+            let ticket = engine.put(&key(2), &object("after")).unwrap();
+            let acked = task::spawn(async move { ticket.durable().await });
+            while engine.stats().stalled.is_none() {
+                assert!(!acked.is_finished(), "{name}");
+                time::sleep(Duration::from_millis(1)).await;
+            }
+            assert!(engine.stats().stalled.unwrap().contains(name));
+            fs::write(&path, whole).await.unwrap();
+            acked.await.unwrap().unwrap();
+            engine.close().await.unwrap();
+            assert_eq!(contents(&open(dir.path(), plain()).await).await.len(), 2);
+        }
+    });
+}
+
+#[test]
+fn a_start_hides_the_data_of_a_copy_from_other_users() {
+    run(async {
+        let dir = folder(&killed().await).await;
+        let mode = |name: &str| dir.path().join(name).metadata().unwrap().permissions().mode();
+        let chmod = |name: &str, mode: &str| {
+            let mut command = std::process::Command::new("chmod");
+            assert!(command.arg(mode).arg(dir.path().join(name)).status().unwrap().success());
+        };
+        chmod(OLDER, "644");
+        chmod(NEWEST, "640");
+        let _engine = open(dir.path(), plain()).await;
+        let modes = [OLDER, NEWEST, "log-0000000003.log"].map(|name| mode(name) & 0o777);
+        assert_eq!(modes, [0o600, 0o640, 0o600]);
+    });
+}
