@@ -26,7 +26,8 @@ settings! {
         /// Folder of this node's data, relative to this file. Two nodes never share one.
         data: PathBuf = Text("./starling-data"), Path;
         /// File with the secret of the cluster, relative to this file, and the same on all nodes.
-        /// `starling secret` makes one. It authenticates gossip and access tokens. Empty: neither.
+        /// `starling secret` makes one. It authenticates nodes and access tokens. Empty: http
+        /// and rpc must be loopback addresses.
         secret_file: PathBuf = Text(""), PathOrNone;
         /// Address at which this node listens for clients.
         http: String = SameAs(&["members[].http"]), Address;
@@ -124,6 +125,9 @@ settings! {
         r: Level = Text("quorum"), Allowed::Quorum;
         /// Acks that a write waits for, unless it sets ?w=. They count as for r.
         w: Level = Text("quorum"), Allowed::Quorum;
+        /// Whether fallbacks count in place of replicas that are down, unless a request sets
+        /// ?sloppy=. More writes succeed then, but a read can miss an acked write.
+        sloppy: bool = Default::Flag(false), Flag;
     }
 
     /// Gossip between members, and the failure detector.
@@ -146,8 +150,8 @@ settings! {
 
     /// Who may do what.
     "security" Security {
-        /// Whether clients need an access token: all of them (required), none, or all unless http
-        /// is a loopback address (auto). `starling token` makes one.
+        /// Whether clients need an access token: all of them (required), none, or all if there is
+        /// a secret_file (auto). `starling token` makes one.
         access: Access = Text("auto"), OneOf(&["auto", "required", "none"]);
         /// Whether connections of clients are encrypted: all of them (required), none, or all
         /// unless http is a loopback address (auto). It needs secret_file. With one, nodes always
@@ -300,7 +304,7 @@ pub enum Detector {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Access {
-    /// They do, unless the node listens at a loopback address.
+    /// They do if the node has a secret.
     Auto,
     /// They do.
     Required,

@@ -61,7 +61,7 @@ pub(super) async fn answer(
     let timeout = Duration::from_millis(app.config.timeouts.request_ms);
     let head = RequestHead { request_id: id, deadline: time::now() + timeout };
     let level = app.config.replication.r;
-    let wanted = Wanted { level, sloppy: true, datacenter: None };
+    let wanted = Wanted { level, sloppy: app.config.replication.sloppy, datacenter: None };
     let read = match app.replica.is_linearizable(key.bucket()) {
         true => app.coordinator.read_register(head, &key).await.map(Some),
         false => app.coordinator.read(head, &key, wanted).await,

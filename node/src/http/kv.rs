@@ -441,12 +441,13 @@ async fn read_context(
     key: &Key,
     sloppy: bool,
 ) -> Result<Seen, Problem> {
-    let object = read_before_write(app, head, key, sloppy, None).await?;
+    let wanted = wanted_before_write(app, sloppy);
+    let read = app.coordinator.read_to_replace(head, key, wanted).await;
+    let object = in_time_to_write(app, head, key, wanted, read)?;
     Ok(object.map_or_else(Seen::default, |object| Seen::of(app, key, &object)))
 }
 
-/// Reads what a write depends on. A quorum must answer, or more if `replication.r` says so. The
-/// result covers `after`.
+/// Reads what a renewal depends on. The result covers `after`.
 ///
 /// # Errors
 /// 503, 504: nothing was written.
@@ -457,19 +458,42 @@ async fn read_before_write(
     sloppy: bool,
     after: Option<&After>,
 ) -> Result<Option<Arc<Object>>, Problem> {
-    let replicas = app.coordinator.cluster().view().copies();
-    let count = |level: Level| level.of(replicas).unwrap_or(replicas);
-    let levels = [Level::Quorum, app.config.replication.r];
-    let level = levels.into_iter().max_by_key(|level| count(*level)).unwrap_or(Level::Quorum);
-    let level = if mutant("replace-all-reads-one-copy") { Level::One } else { level };
-    let required = count(level);
-    let wanted = Wanted { level, sloppy, datacenter: None };
+    let wanted = wanted_before_write(app, sloppy);
     let read = match after {
         None => app.coordinator.read(head, key, wanted).await,
         Some(after) => Box::pin(app.coordinator.read_after(head, key, wanted, after)).await,
     };
+    in_time_to_write(app, head, key, wanted, read)
+}
+
+/// Who must answer the read before a write: a quorum, or more if `replication.r` says so.
+fn wanted_before_write(app: &App, sloppy: bool) -> Wanted {
+    let levels = [Level::Quorum, app.config.replication.r];
+    let level = levels.into_iter().max_by_key(|level| replies_for(app, *level));
+    let level = level.unwrap_or(Level::Quorum);
+    let level = if mutant("replace-all-reads-one-copy") { Level::One } else { level };
+    Wanted { level, sloppy, datacenter: None }
+}
+
+fn replies_for(app: &App, level: Level) -> u8 {
+    let replicas = app.coordinator.cluster().view().copies();
+    level.of(replicas).unwrap_or(replicas)
+}
+
+/// The object of the `read` before a write, if there is time left to write.
+///
+/// # Errors
+/// 503, 504: nothing was written.
+fn in_time_to_write(
+    app: &App,
+    head: RequestHead,
+    key: &Key,
+    wanted: Wanted,
+    read: Result<Option<Arc<Object>>, Refusal>,
+) -> Result<Option<Arc<Object>>, Problem> {
     let object = read.map_err(|error| Problem::nothing_written(&error, key))?;
     if time::now() >= head.deadline {
+        let required = replies_for(app, wanted.level);
         let late = Refusal::DeadlineExceeded { required, received: required, hinted: 0 };
         return Err(Problem::nothing_written(&late, key));
     }

@@ -276,8 +276,8 @@ fn meaning(name: &str, bounds: &Bounds) -> (&'static str, Value) {
             level(),
         ),
         "sloppy" => (
-            "whether fallback nodes count towards the quorum; default: true",
-            json!({"type": "boolean", "default": true}),
+            "whether fallback nodes count towards the quorum; default: replication.sloppy",
+            json!({"type": "boolean"}),
         ),
         "timeout_ms" => {
             ("timeout of the request, in milliseconds", from_to(1, bounds.timeout_max_ms))

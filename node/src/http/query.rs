@@ -99,7 +99,7 @@ pub fn parse(
     let mut parameters = Parameters {
         required: 0,
         level,
-        sloppy: true,
+        sloppy: config.replication.sloppy,
         timeout: Duration::from_millis(config.timeouts.request_ms),
         ttl: None,
         after: None,

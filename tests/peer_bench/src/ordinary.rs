@@ -30,7 +30,7 @@ impl load::Client for Client {
         let (request, body) = match work {
             Work::Put => (Request::put(path), load::value().to_vec()),
             Work::Get => (Request::get(path), Vec::new()),
-            Work::GetOne => (Request::get(path + "?r=1"), Vec::new()),
+            Work::GetOne => (Request::get(path + "?r=1&sloppy=true"), Vec::new()),
             Work::Batch => return Err("this client sends no batches".into()),
         };
         let request = request.header("host", "localhost").body(body.into())?;

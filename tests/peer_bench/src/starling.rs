@@ -151,7 +151,7 @@ impl load::Client for Client {
             if self.compares { ("cas", "if-match") } else { ("bench", "causal-context") };
         match work {
             Work::Get => write!(out, "GET /v1/kv/{bucket}/{key}?r=2 {HEAD}\r\n")?,
-            Work::GetOne => write!(out, "GET /v1/kv/bench/{key}?r=1 {HEAD}\r\n")?,
+            Work::GetOne => write!(out, "GET /v1/kv/bench/{key}?r=1&sloppy=true {HEAD}\r\n")?,
             Work::Put => {
                 write!(out, "PUT /v1/kv/{bucket}/{key}?w=2 {HEAD}")?;
                 if let Some(context) = self.contexts.get(&keys[0]) {
@@ -167,7 +167,7 @@ impl load::Client for Client {
                 let body = format!(r#"{{"ops":[{}]}}"#, ops.join(","));
                 write!(
                     out,
-                    "POST /v1/batch?r=1 {HEAD}content-length: {}\r\n\r\n{body}",
+                    "POST /v1/batch?r=1&sloppy=true {HEAD}content-length: {}\r\n\r\n{body}",
                     body.len()
                 )?;
             }

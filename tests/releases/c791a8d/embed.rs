@@ -16,7 +16,7 @@ pub(crate) async fn run(
     let members = vec![Member::new("a", rpc.to_string(), http.to_string())];
     let mut config = Config {
         data: data.to_owned(),
-        replication: Replication { n: 1, r: Level::One, w: Level::All },
+        replication: Replication { n: 1, r: Level::One, w: Level::All, sloppy: true },
         buckets: [("sessions".to_owned(), Bucket { conflicts: Conflicts::Lww })].into(),
         ..Config::new("embedded", "a", members)
     };

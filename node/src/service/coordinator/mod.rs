@@ -12,12 +12,13 @@
 //!       Any other node forwards to the first home replica that takes the write. If that one is
 //!       lost before it answers, the sender gathers the acks itself.                     forward
 //!       One node of each other datacenter gets the copy for all replicas there.            far
+//!       A write that replaces all values first looks for them.                         replaced
 //! PATCH any node coordinates: read, then send the renewed object like a write.            renew
 //!       In a linearizable bucket, each of these runs by Paxos.                        register
 //! list  a page of keys from each of R home replicas; merge; answer; repair.                list
 //! ```
 //!
-//! In a strict request only home replicas count. In a sloppy one (the default) fallbacks count too:
+//! In a strict request (the default) only home replicas count. In a sloppy one fallbacks count too:
 //! in a write if they hold it durably with a hint, in a read if they hold the key for a home
 //! replica that is away. A fallback that holds nothing never counts.
 //!
@@ -48,6 +49,7 @@ mod list;
 mod read;
 mod register;
 mod renew;
+mod replaced;
 mod restore;
 mod sending;
 mod stamping;

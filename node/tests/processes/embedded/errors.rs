@@ -88,7 +88,7 @@ fn unmet_quorum_reports_the_acks_received() {
         503 application/problem+json retry-after=1
         {"detail":"1 of 2 required replicas answered, and no more can be reached now: try again","hinted":0,"outcome":"unknown","received":1,"required":2,"status":503,"title":"Service Unavailable","type":"quorum-unmet"}
         "#);
-        let one = cluster.send(0, Request::get(format!("{KEY}?r=one"))).await;
+        let one = cluster.send(0, Request::get(format!("{KEY}?r=one&sloppy=true"))).await;
         assert_eq!(one.status, 200, "the replica that took the write keeps it");
         cluster.stop().await;
     });

@@ -138,6 +138,9 @@ impl Founded {
 /// Gives a node the secret called `name`. Nodes of one cluster share it.
 pub(crate) fn set_secret(config: &mut Config, name: &str) {
     config.secret_file = config.data.with_file_name(name);
+    if config.security.access == starling::config::Access::Auto {
+        config.security.access = starling::config::Access::None;
+    }
     let mut options = std::fs::OpenOptions::new();
     // It exists if another node of the cluster has it already.
     if let Ok(mut file) = options.write(true).create_new(true).mode(0o600).open(&config.secret_file)
