@@ -221,6 +221,11 @@ impl Operation {
         matches!(self.kind, Kind::Get) && self.asked.ttl_ns.is_some()
     }
 
+    /// True for a sloppy write that replaces all values. It first asks every fallback for hints.
+    pub(crate) const fn searches_fallbacks(&self) -> bool {
+        self.asked.sloppy && self.asked.reads.is_some() && !self.is_renewal()
+    }
+
     /// True for a request that changes nothing.
     pub(crate) const fn is_read(&self) -> bool {
         matches!(self.kind, Kind::Get) && !self.is_renewal()

@@ -17,6 +17,7 @@ starling_events::events! {
     CreationRefused { bucket: u32, status: u16 } "may not create a bucket";
     CreationUndecided { bucket: u32, status: u16 } "does not know whether it created a bucket";
     DisasterRecovered { ring: u64, digest: u64 } "has recovered the cluster from a disaster";
+    LossesAccepted "begins to accept what damage has taken from last copies";
     MayStopNo { node: NodeNo } "hears that n{node} may not stop";
     MayStopYes { node: NodeNo, back_ns: u64 } "hears that n{node} may stop";
     NeighborArrived { node: NodeNo } "another cluster takes the old address of n{node}";

@@ -78,6 +78,7 @@ const REPLICATION: &[Bug] = &[
     ("no-fallbacks-during-a-resize", "sloppy requests are strict while N changes"),
     ("write-answers-one-ack-early", "a write is answered after W-1 acks"),
     ("read-answers-one-reply-early", "a read is answered after R-1 replies"),
+    ("replacement-skips-the-fallbacks", "a sloppy DELETE or `*` does not look for hints"),
     ("sloppy-read-asks-one-replica", "a sloppy read ignores its R"),
     ("one-node-acks-twice", "two acks of one node both count"),
     (
@@ -585,6 +586,8 @@ pub(super) const LOAD: &[Bug] = &[
     ("obsolete-tables-wait-for-flushes", "merged tables are removed only when no flush is due"),
     ("fallback-hint-blocks-its-partition", "a hint for a full node holds up all keys beside it"),
     ("rewrites-take-the-working-space", "promises and renewals take the room of compaction"),
+    ("lost-end-of-log-is-not-noticed", "a node starts on a log that lacks its last acked batches"),
+    ("sole-copy-hides-its-loss", "with N=1, the keys of a lost block count as never written"),
     ("lost-log-takes-writes", "a node goes on to ack writes after its log was removed"),
     ("lagging-proposer-keeps-its-keys", "a proxy ignores a proposer's slow links to its replicas"),
     ("coordinator-is-blamed-for-a-replica", "a wait for all replicas marks a coordinator as slow"),

@@ -16,6 +16,8 @@ pub(crate) struct Data {
     pub(crate) changes_ring: bool,
     /// True if the room for hints is far above all data of the run.
     pub(crate) has_room_to_salvage: bool,
+    /// When the operator began to accept the losses of last copies; `None`: never.
+    pub(crate) losses_accepted_ns: Option<u64>,
     /// When a read counted the reply of a fallback; `None`: unknown.
     pub(crate) fallback_replies: Option<Notes>,
     /// When a read ended with one reply, and whose that was.

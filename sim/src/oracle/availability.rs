@@ -140,7 +140,7 @@ fn marked_ms(evidence: &Observed, op: &Operation, mark: &Deadline) -> Option<u64
     // A read of one replica has two storage nodes confirm the ring.
     let can_read = |site: &Site, quorums: &[(usize, usize)]| {
         let witnesses = site.owners.intersection(&placement.stayers).filter(|node| !fails(node));
-        let is_confirmed = op.asked.sloppy
+        let is_confirmed = op.asked.sloppy && !op.searches_fallbacks()
             || quorums.iter().all(|(r, _)| *r > 1)
             || witnesses.count() >= site.owners.len().min(2);
         is_confirmed && healthy(site) >= site.enough(quorums)
@@ -167,10 +167,18 @@ fn marked_ms(evidence: &Observed, op: &Operation, mark: &Deadline) -> Option<u64
     let mut ms = search_ms + mark.write_ms + wan_ms(is_remote(&serving)) + wan_ms(needed.len() > 1);
     if op.asked.reads.is_some() {
         let level = evidence.network.layout.as_ref().map_or(Level::All, |all| all.read_level);
-        serving
-            .iter()
-            .all(|site| can_read(site, &counts(&[Level::Quorum, level], site)))
-            .then_some(())?;
+        for site in &serving {
+            let quorums = counts(&[Level::Quorum, level], site);
+            // Each fallback that fails takes one more home replica.
+            let failing = site.owners.iter().filter(|node| fails(node)).count();
+            let can_search = site.enough(&quorums) + failing <= site.replicas.len();
+            if !can_read(site, &quorums) || op.searches_fallbacks() && !can_search {
+                return None;
+            }
+        }
+        if op.searches_fallbacks() {
+            ms += mark.read_ms + wan_ms(is_remote(&serving));
+        }
         ms += mark.read_ms + 2 * wan_ms(is_remote(&serving));
     }
     let mut needs_fallbacks = false;

@@ -88,7 +88,7 @@ const PROMISES: [&str; 14] = [
     "convergence: After faults end, replicas become byte-equal without any client request.",
     "resurrection: A deleted, replaced or expired value does not come back.",
     "causality: Only concurrent values are siblings.",
-    "stale-read: With R+W>N and sloppy=false, a read reflects every write acked in its datacenter.",
+    "stale-read: With R+W>N and strict quorums, a read reflects every write acked in its datacenter.",
     "availability: A request fails only if too few of the nodes that it needs are reachable.",
     "failure-detection: Dead nodes are marked down in time, and live ones are not.",
     "hinted-handoff: A hint is kept until its write is on the home replicas.",

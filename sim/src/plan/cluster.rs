@@ -123,6 +123,9 @@ pub struct ClusterPlan {
     /// The nodes that an operator stops if `may-stop` allows it, in the order of their times.
     #[serde(default)]
     pub(crate) stops: Vec<Stop>,
+    /// A request without `sloppy` is strict. Otherwise the nodes have `replication.sloppy`.
+    #[serde(default)]
+    pub(crate) strict_by_default: bool,
 }
 
 impl ClusterPlan {

@@ -164,6 +164,7 @@ const FEATURES: &[Feature] = features! {
      15 Rough     false addresses::inspections,
      50 Rough     false races::replace_in_hand_over,
      10 Faults    false fault::socket_errors,
+     50 Setup     false extras::strict_by_default,
 };
 
 /// The loads of seeds, with their weights. A seed with the load 0 has only incidents.

@@ -1,13 +1,14 @@
 //! Starts what a plan's extras add to a run, and counts the rare kinds of cluster.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use starling_world::{machine, task, trace};
 
 use super::clients::probes;
 use super::cluster::neighbor;
 use super::cluster::{Cluster, add_machine};
-use super::operator::{inspections, stops};
+use super::operator::{inspections, losses, stops};
 use crate::events;
 use crate::plan::ClusterPlan;
 
@@ -27,6 +28,11 @@ pub(super) fn start(cluster: &Arc<Cluster>, start_ns: u64) {
         let cluster = Arc::clone(cluster);
         let inspect = move || inspections::run(cluster, every_ms, end_ns);
         machine::start(add_machine("inspector", 1_000), inspect);
+    }
+    if let Some(start_ms) = losses::start_ms(plan) {
+        let cluster = Arc::clone(cluster);
+        let accept = move || losses::run(cluster, Duration::from_millis(start_ms));
+        machine::start(add_machine("loss operator", 1_003), accept);
     }
     if let Some(planned) = plan.neighbor {
         let machines = [add_machine("neighbor seed", 1_001), add_machine("namesake", 1_002)];

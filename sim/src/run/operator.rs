@@ -1,6 +1,7 @@
 //! What an operator does, from another machine or on a node's machine while the node is down.
 
 pub(super) mod inspections;
+pub(super) mod losses;
 pub(super) mod ring;
 pub(super) mod stops;
 

@@ -2,7 +2,8 @@
 //!
 //! Each file tells of some sections of `node/docs/architecture.md`. A story runs production nodes
 //! under the store's oracle, and must fail with its mutant. In its snapshot, the lines of the
-//! script begin at the margin, and messages and events of nodes are indented.
+//! script begin at the margin, and messages and events of nodes are indented. The nodes have
+//! `replication.sloppy`, so that fallbacks count unless a request is `strict`.
 #![cfg(madsim)]
 
 mod anti_entropy;

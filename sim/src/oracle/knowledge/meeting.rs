@@ -12,9 +12,9 @@
 //! overlap. Hinted, undone and lost acks exempt nothing once the write has reached more than N − R
 //! home replicas that stay in place and never lose data.
 //!
-//! Exemption `fallback`: The read counted a fallback's reply, or the overlap needs a hinted ack.
-//! Sloppy quorums need not overlap then. In runs with two versions, this applies to all sloppy
-//! reads.
+//! Exemption `fallback`: A sloppy read counted a fallback's reply, or the overlap needs a sloppy
+//! write's hinted ack. A sloppy DELETE or `*` looks for hints, so it is exempt only if a hint may
+//! have been lost or the ring has changed. In runs with two versions, all sloppy requests are.
 //!
 //! Exemption `sloppy-at-removed-node`: A sloppy read with R=1 took its reply from a node that had
 //! not learned of its removal. The contacted node is not a storage node throughout. Only strict
@@ -30,7 +30,7 @@ use super::disaster;
 use super::old_ring::have_other_rings;
 use super::undone::{Acks, Loss};
 use super::{KeyView, effective_until};
-use crate::history::{Effect, Fault, Operation};
+use crate::history::{Disturbance, Effect, Fault, Operation};
 use crate::machine::{Machine, NodeNo};
 use crate::observed::Observed;
 
@@ -88,6 +88,8 @@ pub(crate) struct Replies<'a> {
     is_global: bool,
     /// Why they may not all be from home replicas.
     exemption: Option<&'static str>,
+    /// True if all fallbacks were asked too.
+    has_hints: bool,
 }
 
 impl<'a> Replies<'a> {
@@ -99,8 +101,11 @@ impl<'a> Replies<'a> {
 
     /// Those of the local read with which a write begins.
     pub(crate) fn before_write(evidence: &'a Observed, op: &'a Operation, need: u8) -> Self {
-        let exemption = if op.asked.sloppy { sloppiness(evidence, op, need) } else { None };
-        Self { evidence, op, need, each: None, is_global: false, exemption }
+        let has_one_version = evidence.data.fallback_replies.is_some();
+        let has_hints = op.searches_fallbacks() && has_one_version;
+        let may_count_others = op.asked.sloppy && !has_hints;
+        let exemption = if may_count_others { sloppiness(evidence, op, need) } else { None };
+        Self { evidence, op, need, each: None, is_global: false, exemption, has_hints }
     }
 
     /// The attempts of `view` that they are promised.
@@ -119,11 +124,15 @@ impl<'a> Replies<'a> {
             return None;
         }
         let overlap = Some(self.overlap(write, acks)).filter(|overlap| *overlap > 0)?;
+        if self.would_fail_for_a_loss(acks) {
+            return Some(Promise { exemption: self.exemption });
+        }
         let disaster = disaster::exemption(self.evidence, write.start_ns, effective_until(self.op));
         let exemption =
             self.exemption.or(disaster).or_else(|| match overlap.saturating_sub(acks.hinted) {
                 _ if have_other_rings(self.evidence, self.op, write) => Some("ring-unheard"),
                 _ if self.meet_an_intact_copy(acks) => None,
+                0 if self.meet_a_hint(acks) => None,
                 0 => Some("fallback"),
                 homes => self.lost(view, write, acks, homes.into()),
             });
@@ -138,6 +147,31 @@ impl<'a> Replies<'a> {
             *since_ns < op.start_ns && (self.is_global || evidence.are_near(op.node, *node))
         });
         !evidence.rules.n_changes && intact.count() + usize::from(need) > op.asked.n.into()
+    }
+
+    /// True if the write is on the only replica, which has lost nothing but to damaged tables, and
+    /// no operator has accepted that. The replica must then refuse a read that would miss it.
+    fn would_fail_for_a_loss(self, acks: &Acks) -> bool {
+        let Self { evidence, op, .. } = self;
+        let end_ns = effective_until(op);
+        let is_replaced = |d: &Disturbance| {
+            matches!(d.fault.what, Effect::RolledBack | Effect::SilentLoss) && d.start_ns <= end_ns
+        };
+        let is_sole_copy = op.asked.n == 1
+            && !evidence.data.changes_ring
+            && evidence.datacenters.windows(2).all(|pair| pair[0] == pair[1]);
+        is_sole_copy
+            && acks.hinted == 0
+            && evidence.rules.sync_always
+            && evidence.data.fallback_replies.is_some()
+            && evidence.data.losses_accepted_ns.is_some_and(|at_ns| end_ns < at_ns)
+            && !evidence.disturbances.iter().any(is_replaced)
+    }
+
+    /// True if each hint of the write is with a node that was asked, or on its home replica.
+    fn meet_a_hint(self, acks: &Acks) -> bool {
+        let is_undone = !acks.losses(effective_until(self.op)).is_empty();
+        self.has_hints && !is_undone && self.evidence.rings.seen.is_empty()
     }
 
     /// The least number of replicas that both acked `write` and replied.

@@ -47,6 +47,15 @@ pub(super) fn short_io(plan: &mut ClusterPlan, rng: &mut Die) {
     plan.insert_fault(PlannedFault { id, at: At::Ms(0), for_ms, what: what.into(), aim: None });
 }
 
+/// Nodes keep their default, so the sloppy requests must say that they are. Only batches change
+/// their kind.
+pub(super) fn strict_by_default(plan: &mut ClusterPlan, _: &mut Die) {
+    plan.strict_by_default = true;
+    for operation in &mut plan.operations {
+        operation.sloppy = if operation.sloppy == Some(false) { None } else { Some(true) };
+    }
+}
+
 pub(super) fn linux_tcp(plan: &mut ClusterPlan, _: &mut Die) {
     plan.linux_tcp = true;
 }

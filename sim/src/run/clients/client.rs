@@ -374,10 +374,7 @@ impl Session {
                 events::ClientEachWithResize { op: id }.pack(),
                 resizes && ask.level == Some(Level::Each),
             ),
-            (
-                events::ClientSloppyWithResize { op: id }.pack(),
-                resizes && ask.sloppy != Some(false),
-            ),
+            (events::ClientSloppyWithResize { op: id }.pack(), resizes && self.is_sloppy(ask)),
         ];
         for (kind, _) in kinds.into_iter().filter(|(_, is_so)| *is_so) {
             trace::add(kind);
@@ -495,6 +492,10 @@ impl Session {
         outcome
     }
 
+    fn is_sloppy(&self, ask: &Ask) -> bool {
+        ask.sloppy.unwrap_or(!self.plan.strict_by_default)
+    }
+
     pub(crate) fn asked(&self, ask: &Ask) -> Asked {
         let settings = &self.plan.settings;
         let usual = if ask.is_read() { settings.read_quorum } else { settings.write_quorum };
@@ -510,7 +511,7 @@ impl Session {
             },
             n: most.unwrap_or(settings.replicas as u8),
             each: (ask.level == Some(Level::Each)).then(|| self.datacenters()),
-            sloppy: ask.sloppy.unwrap_or(true),
+            sloppy: self.is_sloppy(ask),
             timeout_ns: self.client_plan.patience_ms * 1_000_000,
             ttl_ns: ttl_s(ask).map(|seconds| u64::from(seconds) * 1_000_000_000),
             reads: (ask.replaces_all || ask.renews).then(|| {

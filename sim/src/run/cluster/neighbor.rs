@@ -104,7 +104,7 @@ fn config(
         http,
         zone: ZONE.to_owned(),
         vnodes: plan.settings.vnodes,
-        replication: Replication { n: 2, r: Level::One, w: Level::One },
+        replication: Replication { n: 2, r: Level::One, w: Level::One, sloppy: true },
         ..node::config(plan, NodeNo(1))
     };
     config.linearizable_buckets.extend(plan.registers.map(|_| registers::BUCKET.to_owned()));

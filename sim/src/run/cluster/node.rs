@@ -165,6 +165,7 @@ pub(crate) fn config(plan: &ClusterPlan, node: NodeNo) -> Config {
             n: settings.replicas as u8,
             r: quorum(settings.read_quorum),
             w: quorum(settings.write_quorum),
+            sloppy: !plan.strict_by_default,
         },
         gossip: Gossip {
             interval_ms: settings.gossip_interval_ms.unwrap_or(base.gossip.interval_ms),

@@ -76,8 +76,8 @@ pub(super) async fn write_once(
     let work = async move {
         let (timeout_ms, mut acked) = (budget::request_max_ms(&cluster.plan), Vec::new());
         for (node, write) in writes {
-            let request =
-                Request::put(format!("/v1/kv/{}?w=1&timeout_ms={timeout_ms}", write.key), "0");
+            let target = format!("/v1/kv/{}?w=1&sloppy=true&timeout_ms={timeout_ms}", write.key);
+            let request = Request::put(target, "0");
             let deadline = time::now() + Duration::from_millis(2 * timeout_ms);
             let heard =
                 client(&cluster.plan, cluster.http_address(node)).send(request, deadline).await;
@@ -127,7 +127,7 @@ impl User<'_> {
             }
         }
         if sloppy > strict {
-            waits.push(self.insist(Method::PUT, format!("{key}?w={sloppy}")).await);
+            waits.push(self.insist(Method::PUT, format!("{key}?w={sloppy}&sloppy=true")).await);
         }
         waits
     }
@@ -154,7 +154,7 @@ impl User<'_> {
             && holders.iter().all(|nodes| nodes.len() == 1)
             && holders.iter().flatten().all(has_enough);
         is_possible.then_some(())?;
-        Some(self.insist(Method::PUT, format!("{key}?w=all")).await)
+        Some(self.insist(Method::PUT, format!("{key}?w=all&sloppy=true")).await)
     }
 
     /// Repeats a request until it succeeds, or it is too late.

@@ -123,14 +123,24 @@ impl Faults {
         let chosen = (!files.is_empty()).then(|| &files[die.index(files.len())]);
         let is_damaged = chosen.is_some_and(|chosen| self.spoil(node, chosen, how, die));
         if is_damaged {
-            // Rot in the last write looks like a torn write.
             let end_ns = starling_world::now();
-            self.log(Disturbance { fault: Effect::SilentLoss.on(node), start_ns: 0, end_ns });
+            if file != Kept::Log || !self.knows_its_last_batch(node) {
+                // Rot in the last write looks like a torn write.
+                self.log(Disturbance { fault: Effect::SilentLoss.on(node), start_ns: 0, end_ns });
+            }
             lock(&self.state).damaged.push((node, end_ns));
             self.await_refusal(node, file);
         }
         self.bring_up(place, node);
         is_damaged.then_some(()).ok_or(Skipped)
+    }
+
+    /// True if the file `last-batch` of `node` names its last acked batch. Only a power loss or a
+    /// disk image sets it back, and an earlier version does not write it.
+    fn knows_its_last_batch(&self, node: NodeNo) -> bool {
+        let setbacks = [Effect::PowerLoss.on(node), Effect::RolledBack.on(node)];
+        let is_set_back = self.effects_so_far().iter().any(|d| setbacks.contains(&d.fault));
+        !is_set_back && trace::count(events::EarlierVersion::NAME) == 0
     }
 
     /// Asks for a snapshot, and cuts the power `power_after` that.

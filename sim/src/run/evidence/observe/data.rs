@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use starling_world::trace::{Event, Trace};
 
-use crate::events::{Words, match_event, node, world};
+use crate::events::{LossesAccepted, Words, match_event, node, world};
 use crate::history::{KeyIndex, ValueId};
 use crate::machine::NodeNo;
 use crate::observed::Observed;
@@ -28,6 +28,8 @@ pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Observed) {
         has_room_to_salvage: plan.settings.hint_bytes_max.is_none(),
         ..Data::default()
     };
+    let acceptance = trace.events().find(|event| event.kind == LossesAccepted::NAME);
+    data.losses_accepted_ns = acceptance.map(|event| event.at_ns);
     let words = Words::of(plan, &observed.history.keys);
     let mints = mints(&words, events());
     let values: BTreeMap<u64, Option<ValueId>> = mints
