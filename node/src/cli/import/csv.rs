@@ -17,8 +17,18 @@ pub(super) struct Dialect {
     pub(super) separator: u8,
     /// `None`: as [`Quoting::Standard`], and the user has not said so.
     pub(super) quoting: Option<Quoting>,
-    /// True if whitespace around cells counts, and a row that repeats the header.
-    pub(super) is_verbatim: bool,
+    pub(super) tidying: Tidying,
+}
+
+/// What becomes of whitespace around cells, and of rows that repeat or underline the header.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Tidying {
+    /// The whitespace is kept. Such rows are bad, since they may be records or not.
+    Unspecified,
+    /// Both are data.
+    Verbatim,
+    /// Both are removed.
+    Tidy,
 }
 
 /// A value of `--quoting`.
@@ -44,9 +54,9 @@ pub(super) struct Row {
     pub(super) last_line: usize,
     /// One for each cell.
     pub(super) forms: Vec<Form>,
-    /// True if whitespace around a cell was removed.
-    pub(super) is_trimmed: bool,
-    /// Its cells, or what is wrong with it. Whitespace around a cell counts only within quotes.
+    /// True if a cell without quotes has whitespace around it.
+    pub(super) is_padded: bool,
+    /// Its cells, or what is wrong with it.
     pub(super) cells: Result<Vec<String>, String>,
 }
 
@@ -62,10 +72,11 @@ pub(super) fn next_row(input: &mut Input<'_>, dialect: Dialect) -> io::Result<Op
         }
         let line = input.line();
         let mut forms = Vec::new();
-        let mut reader = RowReader { input, dialect, line, bytes: 0, is_trimmed: false };
-        let (cells, is_trimmed) = (reader.cells(&mut forms)?, reader.is_trimmed);
+        let mut reader = RowReader { input, dialect, line, bytes: 0, is_padded: false };
+        let cells = reader.cells(&mut forms)?;
+        let is_padded = reader.is_padded;
         if !cells.as_ref().is_ok_and(|cells| cells.iter().all(|cell| cell.trim().is_empty())) {
-            return Ok(Some(Row { line, last_line: input.line(), forms, is_trimmed, cells }));
+            return Ok(Some(Row { line, last_line: input.line(), forms, is_padded, cells }));
         }
     }
 }
@@ -87,7 +98,7 @@ struct RowReader<'a, 'b> {
     line: usize,
     /// Bytes in its cells so far.
     bytes: usize,
-    is_trimmed: bool,
+    is_padded: bool,
 }
 
 impl RowReader<'_, '_> {
@@ -111,7 +122,7 @@ impl RowReader<'_, '_> {
     }
 
     fn cell(&mut self) -> io::Result<Result<(String, Form), String>> {
-        let Dialect { separator, quoting, is_verbatim } = self.dialect;
+        let Dialect { separator, quoting, tidying } = self.dialect;
         let is_quote = |byte| byte == b'"' && quoting != Some(Quoting::None);
         let is_in_cell = |byte| byte != separator && !is_line_break(byte);
         let is_blank = |bytes: &[u8]| without_bom(bytes).trim_ascii().is_empty();
@@ -120,8 +131,8 @@ impl RowReader<'_, '_> {
             let cell = [before, self.read_while(is_in_cell)?].concat();
             let text = text_of(without_bom(&cell));
             let form = if cell.starts_with(b" ") { Form::Spaced } else { Form::Plain };
-            let kept = text.map(|text| if is_verbatim { text } else { text.trim() });
-            self.is_trimmed |= kept != text;
+            let kept = text.map(|text| if tidying == Tidying::Tidy { text.trim() } else { text });
+            self.is_padded |= text.map(str::trim) != text;
             return Ok(kept.map(|text| (text.to_owned(), form)).map_err(str::to_owned));
         }
         let mut cell = Vec::new();

@@ -87,8 +87,8 @@ impl fmt::Display for Place {
 }
 
 impl Entry {
-    /// Reads a line of an export. Also returns the names of its fields that mean nothing.
-    pub(super) fn of_export(record: &Record, now_ms: u64) -> Result<(Self, Vec<String>), String> {
+    /// Reads a line of an export.
+    pub(super) fn of_export(record: &Record, now_ms: u64) -> Result<Self, String> {
         let (text, fields) = object_of(record, &EXPORT_FIELDS)?;
         if !["value", "value_text", "siblings"].iter().any(|name| fields.contains_key(*name))
             || !fields.contains_key("key")
@@ -122,11 +122,16 @@ impl Entry {
         let mut seen = BTreeSet::new();
         let is_new =
             |name: &String| !EXPORT_FIELDS.contains(&name.as_str()) && seen.insert(name.clone());
-        let unknown = names.filter(is_new).take(OTHERS_MAX).collect();
-        Ok((
-            Self { place: record.place, key: item.key, values, etag: item.etag }.checked()?,
-            unknown,
-        ))
+        // Such a field may be data, or a misspelt expiry.
+        let unknown: Vec<String> = names.filter(is_new).take(OTHERS_MAX).collect();
+        if !unknown.is_empty() {
+            return Err(format!(
+                "has {}, which no export line has: an expiry is ttl or expires_at. To store whole \
+                 records, add --key FIELD",
+                listed(&unknown)
+            ));
+        }
+        Self { place: record.place, key: item.key, values, etag: item.etag }.checked()
     }
 
     /// Reads an object that is the value as a whole, and has its key in `field`.

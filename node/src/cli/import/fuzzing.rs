@@ -8,9 +8,9 @@ use super::source::{Format, Options, Source};
 /// Reads `file` as CSV with a column `id`, in each dialect. Each row must give valid JSON, and no
 /// message may pass the file's control characters on to a terminal.
 pub fn fuzz_csv(file: &[u8]) {
-    for (quoting, verbatim) in [(None, false), (None, true), (Some(Quoting::None), false)] {
+    for (quoting, tidy) in [(None, false), (None, true), (Some(Quoting::None), false)] {
         let (key, format) = (Some("id".to_owned()), Some(Format::Csv));
-        let options = Options { key, format, quoting, verbatim, ..Options::default() };
+        let options = Options { key, format, quoting, tidy, ..Options::default() };
         let read = Source::open(file, &options).and_then(|mut source| {
             while let Some(found) = source.next()? {
                 if let Some(line) = found.entry.map(|entry| entry.to_line()) {

@@ -1,20 +1,16 @@
 //! Detects the format of an import's input, and reads its records in order.
 
-use std::collections::BTreeSet;
 use std::io::{self, Read};
 
 use clap::builder::NonEmptyStringValueParser;
 use encoding_rs::Encoding;
 
-use super::csv::{Quoting, Row, next_row};
-use super::entry::{Entry, Place, listed};
+use super::csv::{Quoting, Row, Tidying, next_row};
+use super::entry::{Entry, Place};
 use super::input::Input;
 use super::json::{Records, is_json};
 use super::table::{Reading, Table};
 use crate::runtime::time;
-
-/// Unknown fields that get a warning.
-const UNKNOWN_FIELDS_MAX: usize = 20;
 
 /// The options that say how to read the input.
 #[derive(Debug, Default, clap::Args)]
@@ -32,12 +28,27 @@ pub(super) struct Options {
     /// with a warning if a quoted cell looks like several rows]
     #[arg(long, value_name = "MODE", requires = "key", hide_possible_values = true)]
     pub(super) quoting: Option<Quoting>,
-    /// In CSV, keep whitespace around cells, and rows that repeat the header
+    /// In CSV, remove whitespace around cells, and skip rows that repeat or underline the header
+    #[arg(long, requires = "key", conflicts_with = "verbatim")]
+    pub(super) tidy: bool,
+    /// In CSV, import rows that repeat or underline the header as records
     #[arg(long, requires = "key")]
     pub(super) verbatim: bool,
     /// Encoding of a file that is neither UTF-8 nor UTF-16, such as windows-1252 or shift_jis
     #[arg(long, value_name = "NAME", value_parser = encoding)]
     pub(super) encoding: Option<&'static Encoding>,
+}
+
+impl Options {
+    pub(super) fn tidying(&self) -> Tidying {
+        if self.tidy {
+            Tidying::Tidy
+        } else if self.verbatim {
+            Tidying::Verbatim
+        } else {
+            Tidying::Unspecified
+        }
+    }
 }
 
 /// A value of `--format`.
@@ -60,8 +71,8 @@ pub(super) struct Found {
 
 /// The records of one input.
 pub(super) enum Source<'a> {
-    /// Lines of an export, and the unknown fields that got a warning.
-    Export(Records<'a>, BTreeSet<String>),
+    /// Lines of an export.
+    Export(Records<'a>),
     /// JSON objects, and the field that has their keys.
     Objects(Records<'a>, &'a str),
     /// CSV.
@@ -81,10 +92,12 @@ impl<'a> Source<'a> {
                 let problem = "it is not an export: for CSV, name the key column with --key FIELD";
                 return Err(io::Error::other(problem));
             }
-            return Ok(Self::Export(Records::new(input), BTreeSet::new()));
+            return Ok(Self::Export(Records::new(input)));
         };
-        let is_for_csv =
-            options.separator.is_some() || options.quoting.is_some() || options.verbatim;
+        let is_for_csv = options.separator.is_some()
+            || options.quoting.is_some()
+            || options.verbatim
+            || options.tidy;
         let format = options.format.or(is_for_csv.then_some(Format::Csv));
         let objects = |input| Ok(Self::Objects(Records::new(input), key));
         if format.map_or_else(|| is_json(&head), |format| format == Format::Json) {
@@ -106,14 +119,8 @@ impl<'a> Source<'a> {
     /// The rest of the input cannot be read.
     pub(super) fn next(&mut self) -> io::Result<Option<Found>> {
         Ok(match self {
-            Self::Export(records, warned) => records.next()?.map(|record| {
-                match Entry::of_export(&record, time::wall_clock_ms()) {
-                    Ok((entry, unknown)) => Found {
-                        warning: warn_once(record.place, unknown, warned),
-                        ..Found::of(record.place, Ok(entry))
-                    },
-                    Err(problem) => Found::of(record.place, Err(problem)),
-                }
+            Self::Export(records) => records.next()?.map(|record| {
+                Found::of(record.place, Entry::of_export(&record, time::wall_clock_ms()))
             }),
             Self::Objects(records, field) => {
                 records.next()?.map(|r| Found::of(r.place, Entry::of_object(&r, field)))
@@ -145,14 +152,6 @@ impl Found {
             Reading::End(problem) => return Err(io::Error::other(at_place(problem))),
         })
     }
-}
-
-/// Names the `unknown` fields that no earlier line had.
-fn warn_once(place: Place, unknown: Vec<String>, warned: &mut BTreeSet<String>) -> Option<String> {
-    let is_new = |name: &String| warned.len() < UNKNOWN_FIELDS_MAX && warned.insert(name.clone());
-    let new: Vec<String> = unknown.into_iter().filter(is_new).collect();
-    (!new.is_empty())
-        .then(|| format!("{place} has {}, which is ignored here and in later lines", listed(&new)))
 }
 
 fn begins_object(line: &[u8]) -> bool {

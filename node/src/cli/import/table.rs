@@ -3,8 +3,8 @@
 //! The header is the first row that names the key column, so titles above it are skipped. Every
 //! cell becomes a JSON string: `01234` and `1,5` have no type that is safe to guess.
 //!
-//! A row with as many cells as the header is a record, unless it repeats the header. What its cells
-//! look like can only add a warning.
+//! A row with as many cells as the header is a record, unless it repeats or underlines the header.
+//! What its cells look like can only add a warning.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use self::later_header::{Likeness, folded, named};
-use super::csv::{Dialect, Row, next_row};
+use super::csv::{Dialect, Row, Tidying, next_row};
 use super::entry::{Entry, Place, listed, shown};
 use super::input::Input;
 use super::source::Options;
@@ -65,7 +65,7 @@ pub(super) enum Reading {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Doubt {
     Padded,
-    Trimmed,
+    Whitespace,
     Unnamed,
     NameInColumn(usize),
     RoundedKey,
@@ -77,11 +77,11 @@ impl Table {
     /// # Errors
     /// Why the file has no usable header.
     pub(super) fn find(head: &[u8], key: &str, options: &Options) -> Result<Self, String> {
-        let Options { separator, quoting, verbatim: is_verbatim, .. } = *options;
+        let Options { separator, quoting, .. } = *options;
+        let tidying = options.tidying();
         let given = separator.or_else(|| declared_separator(head)).map(|separator| [separator]);
         let separators = given.as_ref().map_or(SEPARATORS, |given| given);
-        let dialects =
-            separators.iter().map(|&separator| Dialect { separator, quoting, is_verbatim });
+        let dialects = separators.iter().map(|&separator| Dialect { separator, quoting, tidying });
         let samples: Vec<(Dialect, Vec<Row>)> =
             dialects.map(|dialect| (dialect, rows_of(head, dialect))).collect();
         let tables = samples.iter().filter_map(|(dialect, rows)| Self::of(rows, key, *dialect));
@@ -120,14 +120,12 @@ impl Table {
         };
         let doubt = misplaced::swallowed_rows(self, row, cells);
         if row.line == self.header_line {
-            // Such a file pads its columns.
-            self.warned.extend(row.is_trimmed.then_some(Doubt::Trimmed));
-            return Reading::Skipped(doubt);
+            return Reading::Skipped(doubt.or_else(|| self.whitespace_warning(row)));
         }
         let likeness = later_header::likeness(self, cells);
         match likeness {
-            Likeness::Same if !self.dialect.is_verbatim => {
-                return Reading::Skipped(Some("is skipped: it repeats the header".to_owned()));
+            Likeness::Same if self.dialect.tidying != Tidying::Verbatim => {
+                return self.without_a_record("repeats the header");
             }
             Likeness::Variant { key_column } if !self.fits(cells) => {
                 return self.adopt(row.line, cells, key_column);
@@ -145,8 +143,10 @@ impl Table {
             | Likeness::OneName { .. }
             | Likeness::None => {}
         }
-        if self.dialect.separator == b'|' && is_ruler(cells) && self.number_keys == Some(0) {
-            return Reading::Skipped(Some("is skipped: it underlines the header".to_owned()));
+        let underlines =
+            self.dialect.separator == b'|' && is_ruler(cells) && self.number_keys == Some(0);
+        if underlines && self.dialect.tidying != Tidying::Verbatim {
+            return self.without_a_record("underlines the header");
         }
         match self.entry(row, cells) {
             Ok(entry) => {
@@ -157,6 +157,24 @@ impl Table {
             }
             Err(problem) => Reading::Bad(problem),
         }
+    }
+
+    /// The reading of a row that seems to be no record, since it does `what`.
+    fn without_a_record(&self, what: &str) -> Reading {
+        if self.dialect.tidying == Tidying::Tidy {
+            return Reading::Skipped(Some(format!("is skipped: it {what}")));
+        }
+        Reading::Bad(format!("{what}: --tidy skips such rows, and --verbatim imports them"))
+    }
+
+    /// Warns of the first row with whitespace that the user may not expect in values.
+    fn whitespace_warning(&mut self, row: &Row) -> Option<String> {
+        let is_surprising = row.is_padded && self.dialect.tidying == Tidying::Unspecified;
+        if !is_surprising || !self.warned.insert(Doubt::Whitespace) {
+            return None;
+        }
+        let what = "has whitespace around a cell, which is kept here and in later lines";
+        Some(format!("{what}: --tidy removes it"))
     }
 
     /// Reads the following rows by the header `cells`.
@@ -235,11 +253,8 @@ impl Table {
             "ends with an extra separator, as it would if a cell lacked its quotes"
         } else if filled(cells) > self.names.len() && self.warned.insert(Doubt::Unnamed) {
             "has text after the last named column, as it would if a cell lacked its quotes"
-        } else if row.is_trimmed && self.warned.insert(Doubt::Trimmed) {
-            let what = "has whitespace around a cell, which is removed here and in later lines";
-            return Some(format!("{what}: --verbatim keeps it"));
         } else {
-            return None;
+            return self.whitespace_warning(row);
         };
         Some(format!("{what}, and is taken as a record"))
     }
@@ -314,9 +329,9 @@ impl Table {
     }
 
     fn name(&self, column: usize) -> String {
-        match self.names.get(column).map_or("", |name| name.trim()) {
-            "" => format!("column {}", column + 1),
-            name => name.to_owned(),
+        match self.names.get(column) {
+            Some(name) if !name.trim().is_empty() => name.clone(),
+            Some(_) | None => format!("column {}", column + 1),
         }
     }
 }
@@ -366,7 +381,7 @@ fn is_rounded(key: &str) -> bool {
 
 /// True for the dashes that Markdown and database shells put below a header.
 fn is_ruler(cells: &[String]) -> bool {
-    let is_dashes = |cell: &String| cell.trim_matches(':').bytes().all(|byte| byte == b'-');
+    let is_dashes = |cell: &String| cell.trim().trim_matches(':').bytes().all(|byte| byte == b'-');
     cells.iter().all(is_dashes) && cells.iter().any(|cell| cell.contains("--"))
 }
 

@@ -24,7 +24,7 @@ fn line_with_many_small_parts_is_refused_or_read_in_part() {
     assert!(misspelled.contains("line 1 ") && misspelled.contains("a sibling has no value"));
     let fields: String = (0..999).map(|at| format!(r#""f{at}":0,"#)).collect();
     let line = "{\"key\":\"a\",\"etag\":\"7\",\"value\":1}\n";
-    assert!(export(line.replace('{', &format!("{{{fields}"))).ends_with(line));
+    assert!(export(line.replace('{', &format!("{{{fields}"))).contains("no export line has"));
     assert!(records(format!(r#"{{{fields}"id":7}}"#)).starts_with(r#"{"key":"7","#));
 }
 
@@ -52,6 +52,18 @@ fn by_id() -> Options {
 
 fn records(file: impl AsRef<[u8]>) -> String {
     read_with(file, &by_id())
+}
+
+#[test]
+fn nothing_is_changed_or_dropped_unless_the_user_asks() {
+    let file = "id,text \n 1,  a \nid,text \n";
+    let with = |options: Options| read_with(file, &options);
+    insta::assert_snapshot!(
+        [with(by_id()), with(Options { verbatim: true, ..by_id() }), with(Options { tidy: true, ..by_id() })].join("\n"),
+        @""
+    );
+    let misspelt = export(r#"{"key":"a","siblings":[{"value":1,"TTL":60}]}"#);
+    assert!(misspelt.starts_with(r#"line 1 has "TTL", which no export line has"#), "{misspelt}");
 }
 
 #[test]
@@ -165,7 +177,7 @@ fn every_layout_of_a_table_gives_the_same_values() {
         for end in ["\n", "\r\n", "\r", "¦\n", "\n\n¦¦\n  \n"] {
             for title in ["", "[Users]¶¶", "id¦7¦¶\"Sales\" report¶", "Details¦¦Values¶"] {
                 let file = format!("{title}{table}").replace('¶', end).replace('¦', separator);
-                let read = records(&file);
+                let read = read_with(&file, &Options { tidy: separator == " , ", ..by_id() });
                 let values = read.split_inclusive('\n').filter(|line| !line.contains("skipped"));
                 assert_eq!(values.collect::<String>(), expected, "{file}");
             }
@@ -400,7 +412,7 @@ fn sound_files_that_resemble_damaged_ones_are_read_whole() {
         ("id,n,day\n1,30,2030-01-01,\n", "1", 1),
         ("id,zip,street\n1,12345,7 Main St,\n", "1", 1),
         ("id,x,n,m\n1,0.5,12,50,\n", "1", 1),
-        ("id, n, m\n1, 12, 50,\n", "1", 1),
+        ("id, n, m\n1, 12, 50,\n", "1", 2),
     ] {
         let read = tables(&[file], &by_id());
         let (warned, rest): (Vec<_>, Vec<_>) = read.lines().partition(|l| l.starts_with("warning"));
@@ -482,8 +494,7 @@ proptest! {
     ) {
         let key_column = names.iter().position(|name| *name == "id").unwrap();
         let written = |cell: &String| {
-            let is_padded = cell.trim() != cell && !verbatim;
-            match quotes_all || is_padded || cell.contains([',', '"', '\r', '\n']) {
+            match quotes_all || cell.contains([',', '"', '\r', '\n']) {
                 true => format!("\"{}\"", cell.replace('"', "\"\"")),
                 false => cell.clone(),
             }
