@@ -106,14 +106,14 @@ struct Nginx {
 }
 
 impl Nginx {
-    /// Of its three upstream servers, only `node` is up. Its certificate is a fixture.
-    async fn start(program: &Path, node: &Secured) -> Self {
+    /// Of its three upstream servers, only `upstream` is up. Its certificate is a fixture.
+    async fn start(program: &Path, node: &Secured, upstream: SocketAddr) -> Self {
         let (at, folder) = (ports::free(), node.folder());
         let own = fixture("ecdsa.pem").display().to_string();
         let mut site = NGINX_CONFIG.to_owned();
         for (example, here) in [
             ("10.0.0.1:8001", ports::free().to_string()),
-            ("10.0.0.2:8001", node.processes.http[0].to_string()),
+            ("10.0.0.2:8001", upstream.to_string()),
             ("10.0.0.3:8001", ports::free().to_string()),
             ("listen 443", format!("listen {at}")),
             ("/etc/nginx/starling/kv.pem", own.clone()),
@@ -139,6 +139,19 @@ impl Nginx {
         })
         .await;
         this
+    }
+}
+
+impl Nginx {
+    /// What curl prints for a request with the token of `node`.
+    fn curl(&self, program: &Path, node: &Secured, target: &str, arguments: &[&str]) -> String {
+        let port = self.at.port();
+        let mut curl = Command::new(program);
+        curl.args(["-sS", "--tlsv1.3", "--path-as-is", "--noproxy", "*", "--cacert"]);
+        curl.arg(fixture("authority.pem")).current_dir(node.folder());
+        curl.args(["--resolve", &format!("{NAME}:{port}:127.0.0.1")]);
+        curl.args(["-H", &format!("Authorization: Bearer {}", node.token)]);
+        stdout(curl.args(arguments).arg(format!("https://{NAME}:{port}{target}")))
     }
 }
 
@@ -169,16 +182,9 @@ fn nginx_passes_long_contexts_odd_keys_and_large_batches() {
     let (Some(program), Some(curl)) = (needs::NGINX.find(), needs::CURL.find()) else { return };
     task::block_on(1, async {
         let node = Secured::start().await;
-        let nginx = Nginx::start(&program, &node).await;
+        let nginx = Nginx::start(&program, &node, node.processes.http[0]).await;
         let port = nginx.at.port();
-        let curl = |target: &str, arguments: &[&str]| {
-            let mut curl = Command::new(&curl);
-            curl.args(["-sS", "--tlsv1.3", "--path-as-is", "--noproxy", "*", "--cacert"]);
-            curl.arg(fixture("authority.pem")).current_dir(node.folder());
-            curl.args(["--resolve", &format!("{NAME}:{port}:127.0.0.1")]);
-            curl.args(["-H", &format!("Authorization: Bearer {}", node.token)]);
-            stdout(curl.args(arguments).arg(format!("https://{NAME}:{port}{target}")))
-        };
+        let curl = |target: &str, arguments: &[&str]| nginx.curl(&curl, &node, target, arguments);
 
         let key = Key::new("cart", "old").unwrap();
         let longest = long_context(&key, 1000);
@@ -204,6 +210,65 @@ fn nginx_passes_long_contexts_odd_keys_and_large_batches() {
         assert!(results.contains(r#""status":200"#), "{results}");
 
         node.use_page(&fixture("authority.pem"), &format!("https://{NAME}:{port}/")).await;
+    })
+    .unwrap();
+}
+
+/// Passes connections on to `node`. While `drops` is above 0, it closes a connection in place of
+/// passing on the node's next bytes, and counts down.
+fn lossy_relay(node: SocketAddr, drops: Arc<AtomicUsize>) -> SocketAddr {
+    use std::io::{Read as _, Write as _};
+    use std::net::{Shutdown, TcpListener, TcpStream};
+
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    std::thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let mut server = TcpStream::connect(node).unwrap();
+            let mut requests = client.try_clone().unwrap();
+            let mut onward = server.try_clone().unwrap();
+            std::thread::spawn(move || std::io::copy(&mut requests, &mut onward));
+            let drops = drops.clone();
+            std::thread::spawn(move || {
+                let mut bytes = [0; 4096];
+                while let Ok(len @ 1..) = server.read(&mut bytes) {
+                    let count_down = |left: usize| left.checked_sub(1);
+                    if drops.fetch_update(Ordering::SeqCst, Ordering::SeqCst, count_down).is_ok() {
+                        break;
+                    }
+                    client.write_all(&bytes[..len]).unwrap();
+                }
+                client.shutdown(Shutdown::Both)
+            });
+        }
+    });
+    address
+}
+
+#[test]
+fn nginx_passes_a_write_over_dead_nodes_and_never_repeats_it() {
+    let (Some(program), Some(curl)) = (needs::NGINX.find(), needs::CURL.find()) else { return };
+    task::block_on(1, async {
+        let node = Secured::start().await;
+        let drops = Arc::new(AtomicUsize::new(0));
+        let relay = lossy_relay(node.processes.http[0], drops.clone());
+        let nginx = Nginx::start(&program, &node, relay).await;
+        let write = |method: &str, key: &str| {
+            let mut arguments = vec!["-X", method, "-o", "/dev/null", "-w", "%{http_code}"];
+            if method == "PUT" {
+                arguments.extend(["-d", "1"]);
+            }
+            nginx.curl(&curl, &node, &format!("/v1/kv/cart/{key}"), &arguments)
+        };
+        for method in ["PUT", "DELETE"] {
+            // This also leaves a connection whose handshake is over.
+            assert_eq!(write(method, "first"), "200");
+            drops.store(1, Ordering::SeqCst);
+            assert_eq!(write(method, method), "502");
+        }
+        // A second PUT would have added a sibling.
+        let mut direct = node.processes.credentials.client(node.processes.http[0]);
+        assert_eq!(direct.send(Request::get("/v1/kv/cart/PUT"), soon()).await.unwrap().status, 200);
     })
     .unwrap();
 }
