@@ -84,3 +84,109 @@ fn page_names_a_dead_node_and_settles_a_conflict_by_clicks() {
     })
     .unwrap();
 }
+
+/// Lets a test fail or hold the page's requests. `rules` has an action for parts of their paths.
+const UNRELIABLE_FETCH: &str = r#"
+  window.rules = {};
+  window.held = [];
+  window.writes = 0;
+  const real = window.fetch;
+  window.fetch = async (path, options) => {
+    const rule = Object.entries(rules).find(([part]) => path.includes(part))?.[1];
+    if (path.startsWith("/v1/kv/")) writes += 1;
+    if (rule === "fail") throw new TypeError("no connection");
+    const response = await real(path, options);
+    if (rule === "lose") throw new TypeError("no response");
+    if (rule === "hold") await new Promise(release => held.push(release));
+    return response;
+  };
+"#;
+
+async fn until_true(page: &mut Browser, expression: &str) {
+    until(expression, async || match page.value(expression) {
+        serde_json::Value::Bool(true) => Ok(()),
+        _ => Err(page.text("answer") + &page.text("told")),
+    })
+    .await;
+}
+
+async fn until_shown(page: &mut Browser, id: &str, part: &str) {
+    until_true(page, &format!("byId('{id}').innerText.includes('{part}')")).await;
+}
+
+fn look_up(page: &mut Browser, key: &str) {
+    page.value(&format!("byId('bucket').value = 'b'; byId('key').value = '{key}'"));
+    assert!(page.click("#find", "Look it up"));
+}
+
+#[test]
+fn page_acts_on_the_key_that_it_shows_whatever_requests_fail_or_overlap() {
+    let Some(program) = browser::find() else { return };
+    task::block_on(1, async {
+        let processes = Processes::start_each(&["replication: {n: 1}"]).await;
+        let mut client = Client::new(processes.http[0]);
+        for key in ["one", "two", "three", "four", "gone"] {
+            for value in ["1", "2"] {
+                client.send(Request::put(format!("/v1/kv/b/{key}"), value), soon()).await.unwrap();
+            }
+        }
+        let page = &mut Browser::open(&program, &format!("http://{}/", processes.http[0]));
+        until_shown(page, "about", "n0").await;
+        page.value(UNRELIABLE_FETCH);
+        let keep = |page: &mut Browser| page.click("#answer", "Keep this value");
+
+        // After a failed lookup and during a slow one, the earlier key has no buttons.
+        page.value("rules = {'copies/b/two': 'fail', 'copies/b/three': 'hold'}");
+        for other in ["two", "three"] {
+            look_up(page, "one");
+            until_shown(page, "answer", "b/one").await;
+            look_up(page, other);
+            assert!(!keep(page), "{other}");
+        }
+
+        // The slow response does not replace a later one.
+        until_true(page, "held.length === 1").await;
+        look_up(page, "one");
+        until_shown(page, "answer", "b/one").await;
+        page.value("held.pop()(); rules = {'kv/b/one': 'hold'}");
+        assert!(keep(page));
+
+        // A second click writes nothing, and a slow write does not bring its key back.
+        keep(page);
+        until_true(page, "held.length === 1").await;
+        look_up(page, "two");
+        until_shown(page, "answer", "b/two").await;
+        page.value("held.pop()()");
+        until_shown(page, "told", "b/one was written").await;
+        assert!(page.text("answer").contains("b/two"));
+        assert_eq!(page.value("writes"), 1);
+
+        // A write is not called a failure if only its response or the next read is lost.
+        page.value("rules = {'kv/b/two': 'lose'}");
+        assert!(keep(page));
+        until_shown(page, "told", "may have taken effect. This is what the key has now").await;
+        assert!(page.text("answer").contains("The answer"));
+        look_up(page, "three");
+        until_shown(page, "answer", "b/three").await;
+        page.value("rules = {'copies/b/three': 'fail'}");
+        assert!(keep(page));
+        until_shown(page, "told", "b/three was written. It cannot be read now").await;
+
+        // A key whose kept value is a deletion is not "settled" with one value.
+        let read = client.send(Request::get("/v1/kv/b/gone"), soon()).await.unwrap();
+        let delete = Request::delete("/v1/kv/b/gone").with_context(read.context.clone());
+        client.send(delete, soon()).await.unwrap();
+        let put = Request::put("/v1/kv/b/gone", "3").with_context(read.context);
+        client.send(put, soon()).await.unwrap();
+        look_up(page, "gone");
+        until_shown(page, "answer", "b/gone").await;
+        assert!(page.click("#answer", "Keep it deleted"));
+        until_shown(page, "told", "The key is deleted").await;
+
+        for (key, status) in [("one", 200), ("two", 200), ("three", 200), ("four", 300)] {
+            let read = client.send(Request::get(format!("/v1/kv/b/{key}")), soon()).await.unwrap();
+            assert_eq!(read.status, status, "{key}");
+        }
+    })
+    .unwrap();
+}

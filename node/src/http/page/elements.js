@@ -55,23 +55,29 @@ const counted = (count, thing) => `${count} ${thing}${count === 1 ? "" : "s"}`;
 const listed = names =>
   names.length < 2 ? names.join("") : `${names.slice(0, -1).join(", ")} and ${names.at(-1)}`;
 
-/** Asks this node. Throws an error whose message says what to do. */
+/**
+ * Asks this node. Throws an error whose message says what to do. Its `isRefusal` is true if the
+ * request has surely changed nothing.
+ */
 async function ask(path, options = {}) {
   const token = sessionStorage.getItem("token");
   const headers = { ...options.headers };
   if (token) headers.Authorization = `Bearer ${token}`;
   let answer;
+  let body;
   try {
     answer = await fetch(path, { ...options, headers, signal: AbortSignal.timeout(15000) });
+    // The error of a proxy is no JSON.
+    body = answer.ok ? await answer.json() : await answer.json().catch(() => ({}));
   } catch {
     throw new Error("This node does not answer.");
   }
-  const body = await answer.json().catch(() => ({}));
   if (answer.ok) return body;
   const why = body.detail || `The node answered with status ${answer.status}.`;
   if (answer.status === 401 || body.right) {
     say(byId("refusal"), token ? why : "");
     byId("access").hidden = false;
   }
-  throw new Error(why);
+  const isRefusal = answer.status < 500 || body.outcome === "nothing-written";
+  throw Object.assign(new Error(why), { isRefusal });
 }

@@ -13,17 +13,32 @@ function pathOf({ bucket, key }) {
   return `${encodeURIComponent(bucket)}/${encodeURIComponent(key)}`;
 }
 
+/** The number of the latest lookup. The response to an earlier one is dropped. */
+let lookups = 0;
+
+/** Shows the copies of a key, with its buttons; `null`: no key. */
+function showKey(copies) {
+  found = copies;
+  byId("answer").replaceChildren(...copies ? answerOf(copies) : []);
+  byId("copies").replaceChildren(...!copies ? [] : [
+    make("h3", {}, "Each replica’s own copy, before this read"),
+    make("div", { class: "cards" }, [...copies.copies, ...copies.hints].map(copyCard)),
+  ]);
+  drawRing();
+}
+
+/** Shows a key. Until it has, and if it fails, no other key is shown that could pass for it. */
 async function lookUp(wanted) {
+  lookups += 1;
+  const turn = lookups;
+  showKey(null);
   byId("answer").setAttribute("aria-busy", "true");
   try {
-    found = await ask(`/v1/cluster/copies/${pathOf(wanted)}`);
+    const copies = await ask(`/v1/cluster/copies/${pathOf(wanted)}`);
+    if (turn === lookups) showKey(copies);
   } finally {
-    byId("answer").removeAttribute("aria-busy");
+    if (turn === lookups) byId("answer").removeAttribute("aria-busy");
   }
-  byId("answer").replaceChildren(...answerOf(found));
-  byId("copies").replaceChildren(make("h3", {}, "Each replica’s own copy, before this read"),
-    make("div", { class: "cards" }, [...found.copies, ...found.hints].map(copyCard)));
-  drawRing();
 }
 
 /** Values that are nested deeper are shown without indentation, which would fill the page. */
@@ -94,24 +109,25 @@ function copyCard({ node, holds, values, is_answer: isAnswer }) {
 }
 
 /** The merged answer. If it has several values, each can be kept by a click. */
-function answerOf({ answer }) {
+function answerOf({ bucket, key, answer }) {
   if (answer.problem) return [make("p", {}, answer.problem)];
   const { values, context } = answer;
+  const shown = { bucket, key, context };
   if (values.length === 0) return [make("p", {}, "There is no such key.")];
   if (values.length === 1) return [make("h3", {}, "The answer"), valueText(values[0])];
   const keep = value => make("div", { class: "card" }, valueText(value), written(value),
-    make("button", { type: "button", onclick: () => settle(context, value) },
+    make("button", { type: "button", onclick: () => settle(shown, value) },
       value.deleted ? "Keep it deleted" : "Keep this value"));
   const text = make("textarea", { id: "merged", spellcheck: "false" }, merged(values));
   return [
     make("h3", {}, `A conflict: ${values.length} writes did not see each other`),
-    make("p", { class: "soft" }, "What you choose replaces exactly these. A value that is " +
-      "written meanwhile stays."),
+    make("p", { class: "soft" }, `What you choose replaces exactly these values of ${bucket}/` +
+      `${key}. A value that is written meanwhile stays.`),
     make("div", { class: "cards" }, values.map(keep)),
     make("label", { for: "merged" }, "Or write one value in place of all:"),
     text,
     make("div", {}, make("button", { type: "button",
-      onclick: () => settle(context, { text: text.value, expires_at: latestExpiry(values) }) },
+      onclick: () => settle(shown, { text: text.value, expires_at: latestExpiry(values) }) },
     "Write this value")),
   ];
 }
@@ -127,33 +143,75 @@ function merged(values) {
   return `{${[...fields.values()].join(",")}}`;
 }
 
-/** Writes the value with its expiry, and with the context of the read that is shown. */
-async function settle(context, value) {
-  const { bucket, key } = found;
-  await tell(async () => {
-    const { siblings } = await ask(`/v1/kv/${pathOf(found)}`, {
-      method: value.deleted ? "DELETE" : "PUT",
+/** Writes the value with its expiry, to the key and with the context that its button showed. */
+async function settle({ bucket, key, context }, value) {
+  const name = `${bucket}/${key}`;
+  const turn = lookups;
+  // A second click would be a second write with the same context, and so a new conflict.
+  const buttons = [...byId("answer").querySelectorAll("button")];
+  for (const button of buttons) button.disabled = true;
+  say(byId("told"), "");
+  let outcome = `${name} was written.`;
+  let isWritten = true;
+  try {
+    // A proxy may repeat a PUT or DELETE, but not a POST.
+    await ask(`/v1/kv/${pathOf({ bucket, key })}`, {
+      method: "POST",
       headers: {
+        "Write-Method": value.deleted ? "DELETE" : "PUT",
         "Causal-Context": context,
         ...(value.expires_at ? { "Expires-At": value.expires_at } : {}),
       },
       ...(value.deleted ? {} : { body: value.text }),
     });
-    await lookUp({ bucket, key });
-    return siblings === 1 ? "Settled: the key has one value."
-      : "Written. Another write came meanwhile, so there are several values again.";
-  });
+  } catch (error) {
+    if (error.isRefusal) {
+      for (const button of buttons) button.disabled = false;
+      return report(`${name} is unchanged: ${error.message}`);
+    }
+    outcome = `The write to ${name} was not confirmed, and may have taken effect.`;
+    isWritten = false;
+  }
+
+  // The user may have gone on to another key.
+  if (turn !== lookups) return report(outcome);
+  const problem = await lookUp({ bucket, key }).catch(error => error.message);
+  if (turn + 1 !== lookups) return report(outcome);
+  const values = found?.answer.values;
+  if (problem || !values) return report(`${outcome} It cannot be read now: look it up later.`);
+  if (!isWritten) return report(`${outcome} This is what the key has now.`);
+  return report(stateAfterWrite(values));
+}
+
+function stateAfterWrite(values) {
+  if (values.length > 1) {
+    return "Written. Another write came meanwhile, so there are several values again.";
+  }
+  if (values.every(value => value.deleted)) return "Written. The key is deleted, or has expired.";
+  return "Settled: the key has one value.";
+}
+
+function report(text) {
+  say(byId("told"), text);
   byId("told").focus();
 }
 
+/** The number of the latest call of `tell`. The text of an earlier one is dropped. */
+let tellings = 0;
+
 /** Does something that the user asked for, and shows the text that it returns, or its error. */
 async function tell(work) {
+  tellings += 1;
+  const turn = tellings;
   say(byId("told"), "");
+  let text;
   try {
-    say(byId("told"), await work() || "");
+    text = await work() || "";
   } catch (error) {
-    say(byId("told"), error.message);
+    text = error.message;
   }
+  // An empty text would hide the outcome of a write that has ended meanwhile.
+  if (turn === tellings && text) say(byId("told"), text);
 }
 
 async function listConflicts() {

@@ -54,7 +54,7 @@ function showOverview() {
 
 function drawRing() {
   if (overview) byId("ring").replaceChildren(ringPicture(overview, found));
-  if (!found) return;
+  if (!found) return say(byId("way"), "Type a key to see its partition and replicas.");
   const names = kept => kept.map(copy => copy.node);
   const hints = found.hints.length > 0 ? ` ${listed(names(found.hints))} ` +
     `${found.hints.length > 1 ? "keep" : "keeps"} a hint.` : "";
@@ -156,11 +156,22 @@ async function plan() {
   ];
 }
 
+/** The number of the latest choice. The plan of an earlier one has the command for another node. */
+let choices = 0;
+
+function forgetPlan() {
+  choices += 1;
+  byId("planned").replaceChildren();
+}
+
 byId("action").addEventListener("change", () => overview && offerNodes());
+byId("plan").addEventListener("change", forgetPlan);
 byId("plan").addEventListener("submit", async event => {
   event.preventDefault();
+  forgetPlan();
+  const turn = choices;
   const shown = await plan().catch(error => [make("p", {}, error.message)]);
-  byId("planned").replaceChildren(...shown);
+  if (turn === choices) byId("planned").replaceChildren(...shown);
 });
 
 // ---------------------------------------------------------------------------------------------
