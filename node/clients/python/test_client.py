@@ -15,6 +15,7 @@ from contextlib import closing
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
+from unittest import mock
 from uuid import uuid4
 
 from starling import (
@@ -162,6 +163,16 @@ class ClientTest(unittest.TestCase):
             with self.assertRaises(ValueError) as refused:
                 Store([url], token=token).bucket(self.name).get("k")
             self.assertNotIn("hunter2", repr(refused.exception))
+
+    def test_token_goes_to_no_other_machine_in_plaintext(self) -> None:
+        for url in ["http://localhost:1", "http://[::1]:1", "https://kv.example"]:
+            Store([url], token="hunter2")
+        for url in ["http://kv.example:1", "http://127.0.0.1.example:1"]:
+            with self.assertRaisesRegex(ValueError, "plaintext"):
+                Store([URL, url], token="hunter2")
+            Store([url])
+            with mock.patch.dict("os.environ", STARLING_SECURITY__TLS="none"):
+                Store([url], token="hunter2")
 
     def test_misplaced_arguments_raise_and_write_nothing(self) -> None:
         keys: Any = self.bucket

@@ -28,6 +28,24 @@ export const WAIT_MIN_MS = 100;
 const NOT_CONNECTED =
   /^(ECONNREFUSED|EHOSTUNREACH|ENETUNREACH|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$|CERT/;
 
+/** Hosts as `URL` writes them. */
+const LOOPBACK = /^(localhost|127\.\d+\.\d+\.\d+|\[::1\])$/;
+
+/**
+ * Refuses to send a token to another machine without TLS, unless the user has declared that.
+ *
+ * @param {string} origin
+ */
+function checkPlaintext(origin) {
+  const { protocol, hostname } = new URL(origin);
+  const isDeclared = globalThis.process?.env?.STARLING_SECURITY__TLS === "none";
+  if (protocol === "https:" || LOOPBACK.test(hostname) || isDeclared) return;
+  throw new TypeError(
+    `${origin} would get the token in plaintext: use https://. ` +
+      "If the cluster has no TLS, set STARLING_SECURITY__TLS=none",
+  );
+}
+
 export class Nodes {
   #nodes;
   #headers;
@@ -53,6 +71,7 @@ export class Nodes {
       restsUntil: 0,
       at: Math.random(),
     }));
+    if (bearer) for (const { url } of nodes) checkPlaintext(url);
     this.#nodes = nodes.sort((one, other) => one.at - other.at);
   }
 

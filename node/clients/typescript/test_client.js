@@ -275,3 +275,17 @@ test("a token is in no error", async () => {
   await put("hunter2\r\n");
   await assert.rejects(put("hunter2\nx"), (error) => !inspect(error).includes("hunter2"));
 });
+
+test("a token goes to no other machine in plaintext", () => {
+  const token = "hunter2";
+  for (const safe of ["http://localhost:1", "http://[::1]:1", "https://kv.example"]) {
+    assert.ok(new Store([safe], { token }));
+  }
+  for (const remote of ["http://kv.example:1", "http://127.0.0.1.example:1"]) {
+    assert.throws(() => new Store([url, remote], { token }), /plaintext/);
+    assert.ok(new Store([remote]));
+    process.env.STARLING_SECURITY__TLS = "none";
+    assert.ok(new Store([remote], { token }));
+    delete process.env.STARLING_SECURITY__TLS;
+  }
+});

@@ -11,8 +11,10 @@ a POST. An earlier release refuses that with 405, and then gets the method itsel
 from __future__ import annotations
 
 import http.client
+import ipaddress
 import json
 import math
+import os
 import random
 import re
 import selectors
@@ -144,6 +146,8 @@ class _Node:
         parts = urlsplit(url)
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise ValueError(f"{url!r} is no address of a node: write it as http://10.0.0.1:8001")
+        if "Authorization" in headers and parts.scheme == "http":
+            _check_plaintext(url, parts.hostname)
         self.rests_until = 0.0
         self._url = url
         self._headers = headers
@@ -317,6 +321,18 @@ def _forms(request: Request) -> list[Request]:
         return [request]
     headers = {**request.condition, "Write-Method": request.method}
     return [replace(request, method="POST", condition=headers), request]
+
+
+def _check_plaintext(url: str, host: str) -> None:
+    """Refuses to send a token to another machine without TLS, unless the user has declared that."""
+    is_loopback = host == "localhost"
+    with suppress(ValueError):
+        is_loopback = ipaddress.ip_address(host).is_loopback
+    if not is_loopback and os.environ.get("STARLING_SECURITY__TLS") != "none":
+        raise ValueError(
+            f"{url} would get the token in plaintext: use https://. "
+            "If the cluster has no TLS, set STARLING_SECURITY__TLS=none"
+        )
 
 
 def _authorization(token: str | None) -> dict[str, str]:

@@ -304,6 +304,13 @@ impl Turn<'_> {
     }
 }
 
+/// True if `host` is this machine, or the user has declared that the cluster has no TLS.
+fn allows_plaintext(host: &str) -> bool {
+    let is_loopback = host.eq_ignore_ascii_case("localhost")
+        || host.parse().is_ok_and(|address: std::net::IpAddr| address.is_loopback());
+    is_loopback || std::env::var_os("STARLING_SECURITY__TLS").is_some_and(|tls| tls == "none")
+}
+
 impl Node {
     fn new(
         url: &str,
@@ -321,6 +328,12 @@ impl Node {
         let url: Uri = url.parse().map_err(|_| wrong())?;
         let host = url.host().ok_or_else(wrong)?.trim_matches(['[', ']']).to_owned();
         let tls = match (url.scheme_str(), tls) {
+            (Some("http"), _) if authorization.is_some() && !allows_plaintext(&host) => {
+                return Err(Error::Invalid(format!(
+                    "{url} would get the token in plaintext: use https://. If the cluster has no \
+                     TLS, set STARLING_SECURITY__TLS=none"
+                )));
+            }
             (Some("http"), _) => None,
             (Some("https"), Some(config)) => {
                 let name = ServerName::try_from(host.clone()).map_err(|_| wrong())?;

@@ -189,6 +189,19 @@ fn token_is_trimmed_and_not_in_debug_output() {
     assert!(Store::new(&["http://127.0.0.1:8001"], options).is_ok());
 }
 
+#[test]
+fn token_goes_to_no_other_machine_in_plaintext() {
+    let options = || Options { token: Some("hunter2".to_owned()), ..Options::default() };
+    for url in ["http://localhost:1", "http://127.0.0.2:1", "http://[::1]:1"] {
+        assert!(Store::new(&[url], options()).is_ok(), "{url}");
+    }
+    for url in ["http://kv.example:1", "http://192.0.2.1:1", "http://127.0.0.1.example:1"] {
+        let refused = Store::new(&["http://localhost:1", url], options()).err().unwrap();
+        assert!(refused.to_string().contains("plaintext"), "{refused}");
+        assert!(Store::new(&[url], Options::default()).is_ok(), "{url}");
+    }
+}
+
 /// Returns the number of steps whose result a node accepts under a key of 20 bytes.
 async fn capacity<M: Merge>(at: &Fixture, step: impl Fn(M::Stored, usize) -> M::Stored) -> usize {
     let key = "k".repeat(19);
