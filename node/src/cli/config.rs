@@ -39,8 +39,9 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
                 (config, id) => (config?, id?),
             };
             block_on(async {
-                let secrets = secrets::read_for(&config).await;
-                secrets.map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
+                let refuse = |error| Failure::usage(format!("{}: {error}", path.display()));
+                secrets::check_exposure(&config).map_err(refuse)?;
+                secrets::read_for(&config).await.map_err(refuse)
             })?;
             let id = id.map(|id| format!(" (id {id})")).unwrap_or_default();
             let cluster = format!("{}{id}", config.cluster);

@@ -4,6 +4,7 @@
 //! and the events of the last minute. The newest ten are kept.
 
 use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::panic::PanicHookInfo;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -65,7 +66,7 @@ fn end(panic: &PanicHookInfo<'_>, folder: &Path, names: &Names) {
 
 /// Writes a report, and removes the oldest ones.
 fn write(folder: &Path, report: &str) -> io::Result<PathBuf> {
-    std::fs::create_dir_all(folder)?;
+    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
     let entries = std::fs::read_dir(folder)?.collect::<io::Result<Vec<_>>>()?;
     let mut old: Vec<PathBuf> = entries.iter().map(std::fs::DirEntry::path).collect();
     // A name is the time of the crash.

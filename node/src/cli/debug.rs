@@ -64,6 +64,7 @@ struct Answers {
 }
 
 pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
+    super::private_output::prefer_private_stdout();
     if io::stdout().is_terminal() {
         return Err(Failure::usage("this prints a tar file: use starling debug > bundle.tar"));
     }

@@ -40,6 +40,7 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
+    super::private_output::prefer_private_stdout();
     block_on(export(args))
 }
 

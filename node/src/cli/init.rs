@@ -259,7 +259,7 @@ fn next_steps(args: &Args, cluster: &NewCluster, program: &str) -> String {
     if nodes.len() > 1 && is_new {
         out.push_str("\nThey serve once all of them have found each other.\n");
     }
-    if !copies.is_empty() && !secret.is_empty() {
+    if !secret.is_empty() {
         out.push_str(&format!(
             "\nClients need access tokens: see {program} token --help. The commands below make \
              their own:\n\n  export STARLING_SECRET_FILE={secret}\n"
@@ -284,18 +284,11 @@ fn next_steps(args: &Args, cluster: &NewCluster, program: &str) -> String {
     }
     if let (Some(first), Some(last)) = (nodes.first(), nodes.last()) {
         out.push_str("\nThen write a value, read it, and look at the cluster:\n\n");
-        out.push_str(&match copies.is_empty() {
-            true => format!(
-                "  curl -X PUT http://{}/v1/kv/fruit/apple -d '{{\"colour\":\"red\"}}'\n  \
-                 curl http://{}/v1/kv/fruit/apple\n",
-                first.http, last.http
-            ),
-            false => format!(
-                "  {program} put fruit apple '{{\"colour\":\"red\"}}' --node {}\n  \
-                 {program} get fruit apple --node {}\n",
-                first.http, last.http
-            ),
-        });
+        out.push_str(&format!(
+            "  {program} put fruit apple '{{\"colour\":\"red\"}}' --node {}\n  \
+             {program} get fruit apple --node {}\n",
+            first.http, last.http
+        ));
         out.push_str(&format!("  {program} status --node {}\n", first.http));
     }
     out

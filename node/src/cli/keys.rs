@@ -63,7 +63,7 @@ struct RequestArgs {
     /// Any node of the cluster
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8001")]
     node: NodeUrl,
-    /// Count fallbacks in place of replicas that are down [default: true]
+    /// Count fallbacks in place of replicas that are down [default: the node's replication.sloppy]
     #[arg(long, value_name = "BOOL")]
     sloppy: Option<bool>,
     /// Milliseconds until the request fails [default: the node's timeouts.request_ms]

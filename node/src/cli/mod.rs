@@ -35,6 +35,7 @@ mod log_queue;
 mod node_file;
 mod node_url;
 mod paths;
+mod private_output;
 mod progress;
 mod quarantine;
 mod repair;

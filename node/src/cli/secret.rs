@@ -1,12 +1,10 @@
 //! `starling secret`: prints a new secret for a cluster, or the certificate with which others
 //! verify its nodes.
 
-use std::fs::{File, Permissions};
 use std::io;
-use std::os::fd::AsFd;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::PathBuf;
 
+use super::private_output::make_stdout_private;
 use super::{Exit, Failure, block_on, credentials, node_file, print};
 use crate::tls::authority_pem;
 
@@ -32,15 +30,4 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
     })?;
     print(&node_file::new_secret())?;
     Ok(Exit::Ok)
-}
-
-/// Makes the file that stdout goes to readable by its owner alone, if it is a file. So
-/// `starling secret > secret` is safe: a shell makes files that all users can read.
-fn make_stdout_private() -> io::Result<()> {
-    let file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-    let found = file.metadata()?;
-    if found.is_file() && found.mode() & 0o077 != 0 {
-        file.set_permissions(Permissions::from_mode(0o600))?;
-    }
-    Ok(())
 }

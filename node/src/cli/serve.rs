@@ -44,6 +44,8 @@ pub(super) fn run(args: &Args, role: Role) -> Result<Exit, Failure> {
             config.node
         )));
     }
+    crate::service::secrets::check_exposure(&config)
+        .map_err(|error| Failure::usage(format!("{}: {error}", args.config.display())))?;
     let command = start_command(role, &args.config);
     let invocation = Invocation { gossip_secret, cluster_id: configured_cluster_id()?, command };
     log_queue::start(&config.log).map_err(|error| Failure::unavailable(error.to_string()))?;

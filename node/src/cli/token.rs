@@ -49,6 +49,7 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
+    super::private_output::prefer_private_stdout();
     let rights = Rights {
         read: args.read.clone(),
         write: args.write.clone(),

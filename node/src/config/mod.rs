@@ -153,7 +153,7 @@ impl Config {
     /// True if clients need an access token, apart from a [transition](Security::transition).
     pub fn will_need_access_tokens(&self) -> bool {
         match self.security.access {
-            Access::Auto => !self.is_local(),
+            Access::Auto => self.has_secret(),
             Access::Required => true,
             Access::None => false,
         }
@@ -162,15 +162,20 @@ impl Config {
     /// True if connections of clients are encrypted.
     pub fn encrypts_clients(&self) -> bool {
         match self.security.tls {
-            Encryption::Auto => !self.secret_file.as_os_str().is_empty() && !self.is_local(),
+            Encryption::Auto => self.has_secret() && !is_on_loopback(&self.http),
             Encryption::Required => true,
             Encryption::None => false,
         }
     }
 
-    /// True if only clients on this machine reach the node.
-    fn is_local(&self) -> bool {
-        self.http.parse().is_ok_and(|at: HostPort| is_loopback(&at.host))
+    /// True if it names a secret file.
+    pub(crate) fn has_secret(&self) -> bool {
+        !self.secret_file.as_os_str().is_empty()
+    }
+
+    /// An address at which the node listens, and which other machines can reach.
+    pub(crate) fn exposed_address(&self) -> Option<&str> {
+        [&*self.http, &*self.rpc].into_iter().find(|address| !is_on_loopback(address))
     }
 
     /// Names and addresses at which clients reach this node, without ports.
@@ -199,6 +204,10 @@ impl Config {
         }
         self.members.iter().map(|member| member.name.as_str()).collect()
     }
+}
+
+fn is_on_loopback(address: &str) -> bool {
+    address.parse().is_ok_and(|at: HostPort| is_loopback(&at.host))
 }
 
 impl Member {

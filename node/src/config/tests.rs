@@ -80,7 +80,7 @@ security:
 hints: {bytes_max: 4096, age_s: 60}
 anti_entropy: {period_ms: 5000, bytes_per_s: 1048576, wide_bytes_per_s: 524288}
 ring: {partitions: 64, vnodes: 8}
-replication: {n: 1, r: one, w: 1}
+replication: {n: 1, r: one, w: 1, sloppy: true}
 timeouts:
   {request_ms: 9, request_max_ms: 60000, connect_ms: 2, header_read_ms: 3, body_read_ms: 4,
    write_ms: 8, idle_ms: 5, linger_ms: 7, drain_ms: 6}
@@ -148,7 +148,7 @@ fn every_setting_can_be_set_in_the_file() {
     expected.anti_entropy =
         AntiEntropy { period_ms: 5_000, bytes_per_s: 1_048_576, wide_bytes_per_s: 524_288 };
     expected.ring = Ring { partitions: 64, vnodes: 8 };
-    expected.replication = Replication { n: 1, r: Level::One, w: Level::Count(1) };
+    expected.replication = Replication { n: 1, r: Level::One, w: Level::Count(1), sloppy: true };
     expected.timeouts = Timeouts {
         request_ms: 9,
         request_max_ms: 60_000,

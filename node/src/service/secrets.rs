@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::config::{Config, Security};
+use crate::config::{Access, Config, Security};
 use crate::cryptography::check_processor;
 use crate::domain::access::secret::{FILE_BYTES_MAX, Secret, Secrets, SecretsError};
 use crate::domain::shell;
@@ -33,19 +33,24 @@ const CERTIFICATE_BYTES_MAX: usize = 256 << 10;
 /// Time between two looks at a file.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
+const ADD_A_SECRET: &str = "type `starling secret > secret` beside the configuration file, and add \
+                            `secret_file: secret` to it";
+
 /// A file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum SecretFileError {
-    /// The configuration names none, and the node needs one.
+    /// The configuration names none, and the node is open to other machines.
     #[error(
-        "other machines can reach {http}, and without a secret the node cannot tell which clients \
-         may use it: type `starling secret > secret` beside the configuration file, and add \
-         `secret_file: secret` to it"
+        "other machines can reach {address}, and without a secret the node cannot tell who may use \
+         it: {ADD_A_SECRET}"
     )]
     Missing {
-        /// Address at which the node listens for clients.
-        http: String,
+        /// Address at which the node listens.
+        address: String,
     },
+    /// The configuration names none, and requires what only a secret gives.
+    #[error("security.access and security.tls can be required only with a secret: {ADD_A_SECRET}")]
+    Required,
     /// It cannot be read.
     #[error(
         "cannot read the secret file {path}: {source}; copy it from another node, or for a new \
@@ -220,12 +225,29 @@ impl CurrentSecrets {
 /// # Errors
 /// [`SecretFileError`], which says what to do.
 pub async fn read_for(config: &Config) -> Result<Option<Secrets>, SecretFileError> {
-    if !config.secret_file.as_os_str().is_empty() {
+    if config.has_secret() {
         return read(&config.secret_file).await.map(Some);
     }
-    match config.needs_access_tokens() || config.encrypts_clients() {
-        true => Err(SecretFileError::Missing { http: config.http.clone() }),
-        false => Ok(None),
+    // A program that embeds the node, such as the simulator, may have a network of its own.
+    if config.security.access != Access::None {
+        check_exposure(config)?;
+    }
+    if config.needs_access_tokens() || config.encrypts_clients() {
+        return Err(SecretFileError::Required);
+    }
+    Ok(None)
+}
+
+/// Checks that a node without a secret listens only on loopback.
+///
+/// # Errors
+/// [`SecretFileError::Missing`].
+pub(crate) fn check_exposure(config: &Config) -> Result<(), SecretFileError> {
+    match config.exposed_address() {
+        Some(address) if !config.has_secret() => {
+            Err(SecretFileError::Missing { address: address.to_owned() })
+        }
+        Some(_) | None => Ok(()),
     }
 }
 

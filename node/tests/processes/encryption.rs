@@ -19,19 +19,24 @@ const STRICT: &str = "access: required, tls: required";
 
 /// Writes a new secret file, and returns credentials that allow everything.
 pub(super) fn new_secret(folder: &Path) -> Credentials {
-    let run = |arguments: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_starling"));
-        let done = command.current_dir(folder).args(arguments).output().unwrap();
-        assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
-        String::from_utf8(done.stdout).unwrap()
-    };
-    let text = run(&["secret"]);
-    std::fs::write(folder.join("secret"), &text).unwrap();
+    std::fs::write(folder.join("secret"), run_in(folder, &["secret"])).unwrap();
     let chmod = Command::new("chmod").arg("600").arg(folder.join("secret")).status().unwrap();
     assert!(chmod.success());
+    credentials_in(folder)
+}
+
+fn run_in(folder: &Path, arguments: &[&str]) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_starling"));
+    let done = command.current_dir(folder).args(arguments).output().unwrap();
+    assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+    String::from_utf8(done.stdout).unwrap()
+}
+
+/// What a client needs for the cluster whose file `secret` is in `folder`.
+pub(super) fn credentials_in(folder: &Path) -> Credentials {
     let all = ["--read", "*", "--write", "*", "--admin", "--secret", "secret"];
-    let token = run(&[&["token", "--name", "test"], &all[..]].concat());
-    let secrets: Secrets = text.parse().unwrap();
+    let token = run_in(folder, &[&["token", "--name", "test"], &all[..]].concat());
+    let secrets: Secrets = std::fs::read_to_string(folder.join("secret")).unwrap().parse().unwrap();
     Credentials {
         authorization: Some(bearer(token.trim()).unwrap()),
         trust: Some(Trust::in_cluster(&secrets).unwrap()),

@@ -252,17 +252,71 @@ fn configurations_written_by_init_run_unchanged() {
             };
             let configs = (1..=nodes).map(config).collect();
             let http = (port..port + nodes).map(|port| ([127, 0, 0, 1], port).into()).collect();
-            let processes = Processes::start_on(folder, configs, http).await;
+            let credentials = encryption::credentials_in(folder.path());
+            let processes = Processes::start_as(credentials, folder, configs, http).await;
 
-            let mut writer = Client::new(processes.http[0]);
+            // A secret means tokens, also on loopback.
+            let mut stranger = Client::new(processes.http[0]);
+            let refused = stranger.send(Request::get("/v1/kv/fruit/apple"), soon()).await.unwrap();
+            assert_eq!(refused.status, 401);
+            let mut writer = processes.credentials.client(processes.http[0]);
             let put = writer.send(Request::put("/v1/kv/fruit/apple", "1"), soon()).await.unwrap();
             assert_eq!(put.status, 200, "{}", String::from_utf8_lossy(&put.body));
-            let mut reader = Client::new(*processes.http.last().unwrap());
+            let mut reader = processes.credentials.client(*processes.http.last().unwrap());
             let got = reader.send(Request::get("/v1/kv/fruit/apple"), soon()).await.unwrap();
             assert_eq!((got.status, &got.body[..]), (200, &b"1"[..]));
             // The data folder is relative to the configuration, not to the working directory.
             assert!(processes.folder.path().join("n1/identity").exists());
         }
+    })
+    .unwrap();
+}
+
+#[test]
+fn a_node_without_a_secret_listens_only_on_loopback() {
+    let folder = tempfile::tempdir().unwrap();
+    for (http, rpc, more) in [
+        ("127.0.0.1", "192.0.2.1", ""),
+        ("192.0.2.1", "127.0.0.1", ""),
+        ("127.0.0.1", "192.0.2.1", "security: {access: none}"),
+    ] {
+        let config = format!(
+            "cluster: c\nnode: n\nhttp: {http}:8001\nrpc: {rpc}:7001\nfounders: [n]\n\
+             seeds: ['{rpc}:7001']\nreplication: {{n: 1}}\n{more}"
+        );
+        std::fs::write(folder.path().join("n.yml"), config).unwrap();
+        for words in [["config", "--check", "n.yml"], ["serve", "--config", "n.yml"]] {
+            let mut command = Command::new(env!("CARGO_BIN_EXE_starling"));
+            let done = command.args(words).current_dir(folder.path()).output().unwrap();
+            let said = String::from_utf8_lossy(&done.stderr);
+            assert!(said.contains("other machines can reach 192.0.2.1"), "{said}");
+            assert_eq!(done.status.code(), Some(64));
+        }
+    }
+}
+
+#[test]
+fn output_with_data_or_credentials_is_hidden_from_other_users() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    task::block_on(1, async {
+        let processes = Processes::start_each(&["replication: {n: 1}"]).await;
+        let folder = processes.folder.path();
+        encryption::new_secret(folder);
+        let node = format!("--node http://{}", processes.http[0]);
+        for words in [
+            format!("export b {node}"),
+            format!("debug {node}"),
+            "token --name t --read b --secret secret".to_owned(),
+        ] {
+            let line = format!("umask 022; rm -f out; \"$0\" {words} > out");
+            let mut shell = Command::new("sh");
+            shell.args(["-c", &line, env!("CARGO_BIN_EXE_starling")]).current_dir(folder);
+            assert!(shell.output().unwrap().status.success(), "{words}");
+            let mode = folder.join("out").metadata().unwrap().permissions().mode();
+            assert_eq!(mode & 0o077, 0, "{words}");
+        }
+        assert_eq!(processes.directory(0).metadata().unwrap().permissions().mode() & 0o077, 0);
     })
     .unwrap();
 }

@@ -6,7 +6,8 @@
 //!               └─ starling serve --config DIR/n3.yml    …
 //! ```
 //!
-//! - The nodes run as in production, with the defaults of production.
+//! - The nodes run as in production, with the defaults of production. They listen on loopback and
+//!   have no secret, so clients need no tokens.
 //! - The folder is kept. Configuration files are written once; changes by their owner stay.
 //! - Each node stops when its stdin closes. So none outlives `dev`, however `dev` ends.
 //! - Each node has its own process group. So Ctrl-C reaches only `dev`, which then stops the nodes.
@@ -127,7 +128,7 @@ async fn dev(args: &Args) -> Result<Exit, Failure> {
 async fn cluster(args: &Args) -> Result<Vec<NewNode>, Failure> {
     let found = folder::read_all(&args.dir).await?;
     let is_new = found.is_empty();
-    let cluster = new_cluster(args)?;
+    let cluster = new_cluster(args);
     let nodes = match is_new {
         true => cluster.nodes.clone(),
         false => found.into_iter().map(|found| found.node).collect(),
@@ -143,15 +144,15 @@ async fn cluster(args: &Args) -> Result<Vec<NewNode>, Failure> {
     Ok(nodes)
 }
 
-fn new_cluster(args: &Args) -> Result<NewCluster, Failure> {
+fn new_cluster(args: &Args) -> NewCluster {
     let port = args.port.unwrap_or(PORT);
     let node = |number: u16| NewNode::new(&folder::name(number), "127.0.0.1", port + (number - 1));
-    Ok(NewCluster {
+    NewCluster {
         name: "dev".to_owned(),
-        secret: Some(node_file::secret_of_new_cluster(&args.dir)?),
+        secret: None,
         nodes: (1..=args.nodes.unwrap_or(NODES)).map(node).collect(),
         joins: Vec::new(),
-    })
+    }
 }
 
 /// Refuses arguments that do not fit the cluster in the folder.

@@ -22,25 +22,28 @@ fn fallbacks_take_writes_for_stopped_home_replicas_and_hand_them_off() {
             cluster.stop(home).await;
         }
         let (home, fallback) = (homes[0].as_str(), fallbacks[0].as_str());
-        let put = cluster.send(home, Request::put("/v1/kv/b/k", "1")).await;
+        let put = cluster.send(home, Request::put("/v1/kv/b/k?sloppy=true", "1")).await;
         assert_eq!(put.status, 200, "{}", text(&put));
         let acks = json(&put)["acks"].clone();
         // The first two acks count. Both come from fallbacks if the home replica has the slowest
         // disk.
         assert_eq!(acks["received"], 2, "{acks}");
         assert!(matches!(acks["hinted"].as_u64(), Some(1 | 2)), "{acks}");
-        // Strict requests fail: too few home replicas are up.
-        let strict = cluster.send(home, Request::put("/v1/kv/b/k?sloppy=false", "2")).await;
+        // Requests are strict by default, and fail: too few home replicas are up.
+        let strict = cluster.send(home, Request::put("/v1/kv/b/k", "2")).await;
         assert_eq!(
             (strict.status, &json(&strict)["hinted"]),
             (503, &0.into()),
             "{}",
             text(&strict)
         );
-        let strict = cluster.send(home, Request::get("/v1/kv/b/k?sloppy=false")).await;
+        let strict = cluster.send(home, Request::get("/v1/kv/b/k")).await;
         assert_eq!(strict.status, 503, "{}", text(&strict));
-        let read = cluster.send(fallback, Request::get("/v1/kv/b/k")).await;
+        let read = cluster.send(fallback, Request::get("/v1/kv/b/k?sloppy=true")).await;
         assert!(matches!(read.status, 200 | 300), "{}", text(&read));
+        // The stopped nodes may have values that no other node has.
+        let delete = cluster.send(fallback, Request::delete("/v1/kv/b/k?sloppy=true")).await;
+        assert_eq!(json(&delete)["outcome"], "nothing-written", "{}", text(&delete));
 
         let back: Vec<&str> = homes[1..].iter().map(String::as_str).collect();
         cluster.start(&back).await;
@@ -61,7 +64,10 @@ fn fallbacks_take_writes_for_stopped_home_replicas_and_hand_them_off() {
 fn fallback_coordinates_writes_without_any_home_replica() {
     run(async {
         let names = ["n1", "n2", "n3", "n4", "n5"];
-        let mut cluster = Founded::new(&names, &[], |config| config.replication.n = 2);
+        let mut cluster = Founded::new(&names, &[], |config| {
+            config.replication.n = 2;
+            config.replication.sloppy = true;
+        });
         cluster.start(&names).await;
         let (homes, fallbacks) = cluster.homes("b/k").await;
         for home in &homes {
@@ -85,6 +91,30 @@ fn fallback_coordinates_writes_without_any_home_replica() {
         }
         let read = cluster.send(&homes[0], Request::get("/v1/kv/b/k?r=all&sloppy=false")).await;
         assert_eq!((read.status, text(&read)), (200, "2"));
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_sloppy_delete_without_a_context_can_do_without_one_node_only() {
+    run(async {
+        let names = ["n1", "n2", "n3", "n4", "n5"];
+        let mut cluster = Founded::new(&names, &[], |config| config.replication.sloppy = true);
+        cluster.start(&names).await;
+        let (homes, fallbacks) = cluster.homes("b/k").await;
+        let put = cluster.send(&homes[0], Request::put("/v1/kv/b/k", "1")).await;
+        cluster.stop(&fallbacks[0]).await;
+        let delete = cluster.send(&homes[0], Request::delete("/v1/kv/b/k")).await;
+        assert_eq!(delete.status, 200, "{}", text(&delete));
+
+        // These two could have acked a write together.
+        cluster.stop(&fallbacks[1]).await;
+        let delete = cluster.send(&homes[0], Request::delete("/v1/kv/b/k")).await;
+        assert_eq!(json(&delete)["outcome"], "nothing-written", "{}", text(&delete));
+        let with_context = Request::delete("/v1/kv/b/k").with_context(put.context);
+        for delete in [with_context, Request::delete("/v1/kv/b/k?sloppy=false")] {
+            assert_eq!(cluster.send(&homes[0], delete).await.status, 200);
+        }
         cluster.stop_all().await;
     });
 }
