@@ -61,6 +61,8 @@ pub struct Extras {
     pub initial_folders: Vec<PathBuf>,
     /// More that each new disk has, with permissions and times. A folder comes before its contents.
     pub initial_tree: Arc<[(PathBuf, TreeEntry)]>,
+    /// The real files of which those initial files are copies, by the guest's paths.
+    pub originals: Arc<std::collections::BTreeMap<PathBuf, PathBuf>>,
     /// A power loss cuts an unsynced append short, and leaves no zeros in it.
     pub orders_appends: bool,
     /// Its process ids do not start again after a power loss.

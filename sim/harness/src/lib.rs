@@ -33,6 +33,7 @@
 //! | modules | what they are |
 //! |---|---|
 //! | [`dice`], [`machine`], `catalog` | seeded RNGs; the names of machines, invariants, mutants |
+//! | `secrets` | masks the values of the user's variables |
 //! | `text`, `program_output`, [`output`], `confinement` | words, printing, a hook for sandboxes |
 //! | [`effect`], `host`, [`twins`] | what faults did; the real machine; the determinism check |
 //! | [`plan`] | the parts that all plans have: machines, links, faults |
@@ -72,6 +73,7 @@ pub mod report;
 #[cfg(madsim)]
 pub mod run;
 mod runner;
+mod secrets;
 pub mod shrink;
 #[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs use all of it"))]
 mod sim;
@@ -123,6 +125,7 @@ pub mod internal {
     pub use crate::run::decode::{Detector, Frame, FrameKind, Heading, Next, Protocol, frames_of};
     #[cfg(madsim)]
     pub use crate::run::trial::{only_fault, pause_faults};
+    pub use crate::secrets::{SECRET_BYTES_MIN, hide_values};
     pub use crate::sim::describe::clients::explain;
     pub use crate::sim::describe::control::{AnyScript, Command, with_causes};
     pub use crate::sim::describe::job::Job;

@@ -81,7 +81,7 @@ impl Status {
     }
 }
 
-/// The text without colours. Other control characters are escaped.
+/// The text without colours and without the user's secrets. Other control characters are escaped.
 #[doc(hidden)]
 pub fn plain(bytes: &[u8]) -> String {
     let (text, mut plain) = (String::from_utf8_lossy(bytes), String::new());
@@ -95,7 +95,7 @@ pub fn plain(bytes: &[u8]) -> String {
             plain.push(character);
         }
     }
-    plain
+    crate::secrets::masked(plain)
 }
 
 #[cfg(test)]

@@ -95,8 +95,11 @@ struct BundleArguments {
     /// Where the archive is written; default: target/sim-failures/NAME.tar.gz.
     #[arg(short, long)]
     output: Option<PathBuf>,
-    /// Leaves out the files of images that the run does not open.
-    #[arg(long)]
+    /// Also packs the files of images that the run does not open, such as tools for --exec.
+    #[arg(long, overrides_with = "small")]
+    whole_images: bool,
+    /// Leaves those files out, which is the default.
+    #[arg(long, overrides_with = "whole_images")]
     small: bool,
     #[command(flatten)]
     limit: cli::Limit,

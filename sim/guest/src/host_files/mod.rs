@@ -8,6 +8,7 @@ mod snapshot;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::{File, Metadata};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -170,6 +171,36 @@ pub fn location(path: &Path) -> io::Result<PathBuf> {
 /// Opens the file at the [`location`] of `path`.
 pub fn open(path: &Path) -> io::Result<File> {
     File::open(location(path)?)
+}
+
+/// [`open`] for a caller that decides by itself what a bundle gets of the file.
+pub fn open_unrecorded(path: &Path) -> io::Result<File> {
+    match source(path, Use::Look) {
+        Some(snapshot) => File::open(snapshot.location(path)?),
+        None => File::open(path),
+    }
+}
+
+/// The bytes for a copy of `path` on a simulated disk. The file counts as read only once a guest
+/// [opens the copy](open_copy). If a snapshot lacks the bytes, this is a filler of their length.
+pub fn read_for_copy(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    match open_unrecorded(path) {
+        Ok(mut file) => drop(file.read_to_end(&mut bytes)?),
+        Err(error) if error.kind() == io::ErrorKind::Unsupported && replacement().is_some() => {
+            // The checks of a command tell files apart by their contents.
+            let mark = BuildHasherDefault::<DefaultHasher>::new().hash_one(path).to_le_bytes();
+            let len = usize::try_from(status(path)?.len).map_err(io::Error::other)?;
+            bytes.extend(mark.into_iter().cycle().take(len));
+        }
+        Err(error) => return Err(error),
+    }
+    Ok(bytes)
+}
+
+/// Notes that a guest opens its copy of `path`. The error is `Unsupported` if that has a filler.
+pub fn open_copy(path: &Path) -> io::Result<()> {
+    location(path).map(drop)
 }
 
 /// Like [`std::fs::read`].

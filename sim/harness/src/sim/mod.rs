@@ -85,14 +85,17 @@ impl Subject for Sim {
 
     fn run(&self, plan: &Script, keeping: Keeping) -> (Report, Vec<String>) {
         #[cfg(madsim)]
-        return explain::run(self, plan, keeping, None).report_and_lines(keeping);
+        {
+            let (report, lines) = explain::run(self, plan, keeping, None).report_and_lines(keeping);
+            (masked_report(report), lines.into_iter().map(crate::secrets::masked).collect())
+        }
         #[cfg(not(madsim))]
         (wrong_build(plan, keeping), Vec::new())
     }
 
     fn story(&self, plan: &Script) -> Story {
         #[cfg(madsim)]
-        return explain::story::story(self, plan);
+        return crate::secrets::masked_data(explain::story::story(self, plan), &["digest", "real"]);
         #[cfg(not(madsim))]
         Story::new(plan, wrong_build(plan, Keeping::Trace), Vec::new())
     }
@@ -180,6 +183,12 @@ impl Subject for Sim {
     }
 }
 
+/// `report` without the user's secrets. Later runs and shells need the other fields as they are.
+#[cfg(madsim)]
+fn masked_report(report: Report) -> Report {
+    crate::secrets::masked_data(report, &["digest", "inputs", "real", "steps"])
+}
+
 #[cfg(not(madsim))]
 fn wrong_build(_plan: &Script, _keeping: Keeping) -> Report {
     Report::broken(crate::report::Verdict::Harness, crate::text::WRONG_BUILD.to_owned())
@@ -223,6 +232,6 @@ impl Branching<Script> for Sim {
     }
 
     fn run_and_branch(&self, plan: &Script, at_ms: Option<u64>, next: NextPlan) -> Report {
-        explain::run(self, plan, Keeping::Nothing, Some((at_ms, next))).run.report
+        masked_report(explain::run(self, plan, Keeping::Nothing, Some((at_ms, next))).run.report)
     }
 }

@@ -6,6 +6,7 @@
 //!
 //! All paths are absolute after this, so nothing depends on the folder of the process.
 
+mod assignments;
 mod compose;
 mod container;
 pub(crate) mod faults;
@@ -68,6 +69,9 @@ const TEXT_BYTES_MAX: usize = 1 << 20;
 /// The most bytes that a file comes to, with its replicas, mutants and copied volumes.
 const EXPANDED_BYTES_MAX: usize = 128 << 20;
 
+/// Variables of the shell that are no secrets, and whose values are in many paths.
+const PUBLIC_VARIABLES: [&str; 4] = ["HOME", "PATH", "PWD", "USER"];
+
 /// A mistake in the file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Problem {
@@ -126,6 +130,10 @@ pub(crate) struct File {
     pub(crate) warnings: Vec<Problem>,
     /// The variables that it has from the shell. A plan records only their names.
     pub(crate) inherited: Vec<String>,
+    /// The names and values of the variables that no report may show.
+    pub(crate) secrets: Vec<(String, String)>,
+    /// The files of variables, each with only the lines that are used.
+    pub(crate) variable_files: BTreeMap<PathBuf, String>,
     pub(crate) images: Vec<Wanted>,
     /// The programs behind the shims of version managers.
     pub(crate) shims: BTreeMap<PathBuf, Option<PathBuf>>,
@@ -230,11 +238,22 @@ impl File {
             });
         }
         let date = file.date.or_else(|| images::date_after(&shared.images.borrow()));
-        let inherited =
-            variables.used.take().into_iter().filter(|name| shared.given.shell.contains_key(name));
+        let assignments = variables.assignments.take();
+        let mut used = variables.used.take();
+        assignments.complete(&mut used);
+        let mut secrets = assignments.secrets(&used);
+        let mut inherited = Vec::new();
+        for (name, value) in shared.given.shell.iter().filter(|(name, _)| used.contains(*name)) {
+            inherited.push(name.clone());
+            if !PUBLIC_VARIABLES.contains(&name.as_str()) {
+                secrets.push((name.clone(), value.clone()));
+            }
+        }
         Ok(Self {
             date,
-            inherited: inherited.collect(),
+            inherited,
+            secrets,
+            variable_files: assignments.needed_texts(&used),
             warnings: Vec::from_iter(shared.warnings.take()),
             images: shared.images.take(),
             shims: shared.shims.0.take(),

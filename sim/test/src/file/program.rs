@@ -9,6 +9,7 @@ use starling_guest::host_files;
 use starling_guest::internal::{Extras, Mount, SIGNALS, Tree as _};
 use starling_image::Config;
 
+use super::assignments::Purpose;
 use super::container::{Container, Images};
 use super::node::Node;
 use super::volumes::{self, APP, Disk, normal};
@@ -421,7 +422,8 @@ pub(super) fn environment(context: &Context<'_>, node: &Node) -> Read<BTreeMap<S
                     .map(|(name, value)| (name.into(), value.into())),
             );
         } else {
-            all.extend(context.variables.read_file(&path).map_err(|why| item.problem(why))?);
+            let read = context.variables.read_file(&path, Purpose::Environment);
+            all.extend(read.map_err(|why| item.problem(why))?);
         }
     }
     all.extend(variables(context, node, "environment")?);

@@ -54,7 +54,7 @@ fn variables_mean_what_they_do_in_compose() {
     let lines =
         "\u{feff}# a\r\nexport B = b#1 # c\r\nC='$B\r\nc'\r\nD=\"$B\\n\\\"\" # d\r\nE=\r\nA\r\nNO";
     std::fs::write(&saved, lines).unwrap();
-    let values = variables().read_file(saved.path()).unwrap();
+    let values = variables().read_file(saved.path(), assignments::Purpose::Defaults).unwrap();
     assert_eq!(Vec::from_iter(values.values()), ["a", "b#1", "$B\nc", "b#1\n\"", ""]);
 }
 

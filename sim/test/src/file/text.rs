@@ -9,8 +9,13 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The text of a file in UTF-8, or in UTF-16 with its mark. Lines end with `\n`.
 pub(super) fn read(path: &Path) -> io::Result<String> {
+    read_from(host_files::open(path)?)
+}
+
+/// The same for an open `file`.
+pub(super) fn read_from(file: std::fs::File) -> io::Result<String> {
     let mut bytes = Vec::new();
-    host_files::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(io::Error::other("it is larger than 1 MiB"));
     }

@@ -7,6 +7,7 @@ use std::rc::Rc;
 
 use starling_guest::host_files;
 
+use super::assignments::{Assignment, Assignments, Purpose};
 use super::{TEXT_BYTES_MAX, text};
 
 const DEPTH_MAX: usize = 8;
@@ -19,6 +20,8 @@ pub(super) struct Variables {
     pub(super) used: Rc<RefCell<BTreeSet<String>>>,
     /// Those that were read, and have neither a value nor a default.
     pub(super) unset: RefCell<BTreeSet<String>>,
+    /// The lines of the files that were read. Clones share them.
+    pub(super) assignments: Rc<RefCell<Assignments>>,
 }
 
 impl Variables {
@@ -33,7 +36,7 @@ impl Variables {
             Vec::from_iter(Some(folder.join(".env")).filter(|path| host_files::is_file(path)))
         }) {
             all.values.extend(
-                all.read_file(&path)?
+                all.read_file(&path, Purpose::Defaults)?
                     .into_iter()
                     .filter(|(name, _)| !self.values.contains_key(name)),
             );
@@ -99,9 +102,17 @@ impl Variables {
     }
 
     /// Reads lines of `NAME=value`. A value may use these variables, and those of earlier lines.
-    pub(super) fn read_file(&self, path: &Path) -> Result<BTreeMap<String, String>, String> {
-        let source = text::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    pub(super) fn read_file(
+        &self,
+        path: &Path,
+        purpose: Purpose,
+    ) -> Result<BTreeMap<String, String>, String> {
+        let source = host_files::open_unrecorded(path).and_then(text::read_from);
+        let source = source.map_err(|error| format!("{}: {error}", path.display()))?;
         let (mut found, mut known, mut bytes) = (BTreeMap::new(), self.clone(), 0);
+        // What a line names counts as used only if the line is.
+        known.used = Rc::default();
+        let mut lines = Vec::new();
         let mut rest = source.trim_start();
         while !rest.is_empty() {
             let at = |why: String| {
@@ -119,7 +130,20 @@ impl Variables {
                 }
                 _ => return Err(at("write NAME=value".to_owned())),
             };
+            let uses = known.used.take();
+            let next = after.split_once('\n').unwrap_or_default().1;
             if let Some(value) = value {
+                // A default that the shell overrides has no effect.
+                if purpose == Purpose::Environment || !self.values.contains_key(name) {
+                    lines.push(Assignment {
+                        name: name.to_owned(),
+                        value: value.clone(),
+                        offset: source.len() - rest.len(),
+                        source: rest[..rest.len() - next.len()].trim_end().to_owned(),
+                        uses,
+                        purpose,
+                    });
+                }
                 bytes += value.len();
                 if bytes > TEXT_BYTES_MAX {
                     return Err(at("the values are longer than 1 MiB".to_owned()));
@@ -128,8 +152,12 @@ impl Variables {
                 }
                 found.insert(name.to_owned(), value);
             }
-            rest = after.split_once('\n').unwrap_or_default().1.trim_start();
+            rest = next.trim_start();
         }
+        if purpose == Purpose::Environment {
+            self.used.borrow_mut().extend(lines.iter().flat_map(|line| line.uses.clone()));
+        }
+        self.assignments.borrow_mut().0.entry(path.to_owned()).or_default().extend(lines);
         Ok(found)
     }
 

@@ -20,10 +20,12 @@ pub(super) const HIDDEN: &str = "__pycache__";
 const NAME_BYTES: usize = 8 << 10;
 
 /// What a new disk has: files with their bytes, and folders. Then symbolic links with their texts.
+/// Then the real paths of the files that are copies.
 #[derive(Default)]
 pub(super) struct Disk(
     pub(super) BTreeMap<PathBuf, Option<Vec<u8>>>,
     pub(super) BTreeMap<PathBuf, PathBuf>,
+    BTreeMap<PathBuf, PathBuf>,
 );
 
 impl Disk {
@@ -31,6 +33,7 @@ impl Disk {
         Extras::of(&mut program)
             .initial_links
             .extend(self.1.clone().into_iter().filter(|(path, _)| !self.0.contains_key(path)));
+        Extras::of(&mut program).originals = self.2.clone().into();
         for (path, contents) in &self.0 {
             match contents {
                 Some(bytes) => program = program.initial_file(path, bytes.clone()),
@@ -51,7 +54,8 @@ impl Disk {
         let cost = NAME_BYTES.saturating_add(found.len as usize);
         context.spend(cost).map_err(|why| format!("{why}: add `:ro` to this volume"))?;
         if found.is_file() {
-            self.0.insert(target, Some(host_files::read(source).map_err(failed)?));
+            self.2.insert(target.clone(), source.to_owned());
+            self.0.insert(target, Some(host_files::read_for_copy(source).map_err(failed)?));
         } else if found.is_symlink() {
             self.1.insert(target, host_files::read_link(source).map_err(failed)?);
         } else if found.is_dir() {
@@ -172,6 +176,7 @@ pub(super) fn read(context: &Context<'_>, node: &Node, working: &Path) -> Read<(
     for (path, text) in node.entries_of("files") {
         let path = guest_path(path, working, path.text())?;
         disk.0.insert(path.clone(), Some(text.text().into()));
+        disk.2.remove(&path);
         mounts.push(hiding(path));
     }
     if !Mount::resolve(&mounts, working).is_some_and(|(_, real)| host_files::is_dir(&real)) {

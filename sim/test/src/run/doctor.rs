@@ -26,6 +26,7 @@ const OUTPUT_LINES: usize = 10;
 
 /// Returns the exit code: 0 if nothing is in the way, else 1.
 pub(crate) fn doctor(file: &'static File, path: &Path, name: &str, limit: Duration) -> u8 {
+    starling_harness::internal::hide_values(&file.secrets);
     super::confinement::arrange(file, false);
     let (idle, unknown_hosts) = Default::default();
     let mut doctor =

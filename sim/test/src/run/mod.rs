@@ -59,6 +59,7 @@ pub(crate) fn execute(
 }
 
 fn simulation(file: &'static File) -> Sim {
+    starling_harness::internal::hide_values(&file.secrets);
     Sim::described(|sim| {
         service::add_all(sim, file, &BTreeSet::new());
         if let Some(workload) = &file.workload {

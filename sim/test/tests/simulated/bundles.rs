@@ -64,7 +64,8 @@ fn installed_programs_replay_where_they_are_missing() {
 fn images_replay_with_an_empty_cache() {
     let file = "services:
   app: { image: 'oci:layout:tiny', command: sh /in/run.sh, volumes: ['./in:/in:ro'] }";
-    for (flags, code, part) in [("", 0, "etc/conf/b"), ("--small", 4, "the bundle lacks it")] {
+    for (flags, code, part) in [("--whole-images", 0, "etc/conf/b"), ("", 4, "the bundle lacks it")]
+    {
         let Some(project) = Project::with_image(file) else { return };
         project.write("starling.yml", "include: compose.yaml\nfaults: none");
         project
@@ -74,6 +75,27 @@ fn images_replay_with_an_empty_cache() {
         other.expect("replay a.tar.gz", 3, &["as recorded"]);
         other.expect("replay a.tar.gz --until 1s --exec app cat /etc/conf/b", code, &[part]);
     }
+}
+
+#[test]
+fn a_bundle_has_no_file_and_no_line_that_its_run_leaves_unused() {
+    let project = Project::new(
+        "services:
+  app:
+    command: sh -c 'ls -l /data/in; mv /data/in/a /data/in/moved; cat /data/in/moved; echo $URL $$B; exit 1'
+    env_file: more.env
+    volumes: ['./in:/data/in']
+faults: none",
+    );
+    let lines = "HOST=db\n# OLD=unused-1\nPASS=unused-2\nURL=\"at\n$HOST\"\nDSN=$PASS$FROM_SHELL\n";
+    project.write(".env", lines);
+    project.write("more.env", "# unused-3\nB=b");
+    project.write("in/a", "opened");
+    project.write("in/b", "unused-4");
+    let (text, other) = packed(project, "FROM_SHELL=unused-5", "");
+    assert!(text.contains("used lines ") && text.contains("in/a\n"), "{text}");
+    other.shell("gunzip < ../a.tar.gz > ../plain; ! grep -a unused- ../plain");
+    other.expect("replay a.tar.gz", 3, &["as recorded", "opened"]);
 }
 
 #[test]

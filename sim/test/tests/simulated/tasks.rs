@@ -311,6 +311,93 @@ fn the_printed_line_repeats_a_write_that_a_full_disk_has_taken_in_part() {
     assert!(output.lines().last().unwrap().starts_with("new one, two and"), "{line}:\n{output}");
 }
 
+/// Each line that `Directory::shell` runs must leave the directory as it is.
+#[test]
+fn the_printed_line_reaches_no_real_file() {
+    if STRACE.is_missing() {
+        return;
+    }
+    let directory = Directory::new();
+    let outside = directory.0.path().join("outside");
+    fs::write(&outside, "real").unwrap();
+    std::os::unix::fs::symlink(directory.path("f"), directory.path("absolute")).unwrap();
+    std::os::unix::fs::symlink(&outside, directory.path("out")).unwrap();
+    directory.write("settings", directory.path("f").to_str().unwrap());
+    for script in [
+        "echo new > absolute",
+        "! echo new > out; echo new > f",
+        "echo new > ~/history; echo new > f",
+        "read -r path < settings; echo new > \"$path\"",
+    ] {
+        let text = directory.explore("kill", script, 1, &[]);
+        let line = labelled(&text, "real:");
+        let (_, output) = directory.shell(&format!("{line}; echo; wc -c < f"));
+        // A host may forbid the namespace, and then the line does nothing.
+        let is_forbidden = line.contains("unshare") && output.contains("unshare: ");
+        assert!(is_forbidden || output.ends_with("\n0\n"), "{line}:\n{output}");
+        assert_eq!(fs::read_to_string(&outside).unwrap(), "real", "{line}");
+        assert!(!directory.0.path().join("home/history").exists(), "{line}");
+    }
+    let text = directory.explore("kill", "echo new > /tmp/log; echo new > f", 1, &["/tmp/log"]);
+    assert!(text.contains("no line repeats this safely") && !text.contains("real:"), "{text}");
+}
+
+#[test]
+fn a_bundle_of_a_command_has_only_the_files_that_it_opens() {
+    let directory = Directory::new();
+    directory.write(".git/config", "unused-1");
+    directory.write("keys/deploy.pem", "unused-2");
+    let search = "explore --faults kill --failures ~/plans -- sh -c 'ls -lR > g; echo new > f'";
+    directory.expect(search, 1, &[]);
+    let line = "cd; for plan in plans/explore-*.json; do :; done; \"$PROGRAM\" bundle $plan -o a.tar.gz \
+                && ! gunzip < a.tar.gz | grep -a unused- && stat -c 'mode %a' a.tar.gz \
+                && \"$PROGRAM\" replay a.tar.gz";
+    let (code, text) = directory.shell(line);
+    assert!(code == Some(1) && text.contains("mode 600") && text.contains("as recorded"), "{text}");
+}
+
+#[test]
+fn a_command_sees_no_private_file_beside_its_installation() {
+    let directory = Directory::new();
+    let line = |mode: &str| {
+        let script = "cd ~; rm -rf .local tools; umask 022
+            mkdir -p .local/{bin,share/tool,share/mail} tools/{bin,share/keys}
+            echo shown-own > .local/share/tool/a; echo hidden-mail > .local/share/mail/a
+            echo shown-public > tools/share/a; echo private-file > tools/share/b
+            echo private-folder > tools/share/keys/a; chmod 600 tools/share/b
+            chmod 700 tools/share/keys; echo '#!/bin/sh' > tools/bin/other
+            printf '#!/bin/sh\ncat %s 2>/dev/null | xargs; exit 1\n' \"$(echo $PWD/.local/share/*/a \
+                $PWD/tools/share/{a,b,keys/a})\" > .local/bin/tool; cd - > /dev/null";
+        format!(
+            "{script}; chmod 755 ~/.local/bin/tool; chmod {mode} ~/tools/bin/other
+            PATH=~/.local/bin:~/tools/bin:$PATH \"$PROGRAM\" explore -- sh -c 'other; tool'"
+        )
+    };
+    let (_, text) = directory.shell(&line("755"));
+    assert!(text.contains("shown-own shown-public\n"), "{text}");
+    // A private program may have a private installation.
+    let (_, text) = directory.shell(&line("700"));
+    assert!(text.contains("shown-own shown-public private-file private-folder\n"), "{text}");
+}
+
+#[test]
+fn no_result_has_the_value_of_a_variable_of_the_shell() {
+    let directory = Directory::new();
+    directory.write(".env", "DB_PASSWORD=hush-from-a-file\nMODE=ordinary");
+    directory.write(
+        "starling.yml",
+        "services:\n  task:\n    task: { check: 'test -s f || ! echo error: $$KEY $DB_PASSWORD $MODE' }
+    command: [sh, -c, 'echo \"$$0\" > f', '$KEY']\n    environment: [KEY]",
+    );
+    let line = "cp -a . ~/copy; cd ~/copy; export KEY='hush \"from\" the shell'
+        \"$PROGRAM\" explore --faults kill --junit a.xml --json a.json --summary a.md > out
+        \"$PROGRAM\" report target/sim-failures/explore-*1.json >> out
+        cat out; grep -rl hush --exclude=.env . | sed 's/^/leak in /'";
+    let (_, text) = directory.shell(line);
+    assert!(text.contains("error: ${KEY} ${DB_PASSWORD} ordinary"), "{text}");
+    assert!(text.contains(" \"$KEY\"") && !text.contains("leak in"), "{text}");
+}
+
 #[test]
 fn threads_make_the_printed_line_uncertain() {
     if SYSTEM_PYTHON.is_missing() {

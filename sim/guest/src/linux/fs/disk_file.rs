@@ -40,6 +40,7 @@ pub(crate) struct DiskFile {
 
 impl DiskFile {
     pub(crate) fn new(stored: &Stored, path: PathBuf) -> Result<Self> {
+        super::host::note_use_of_copy(stored);
         let (handle, inode) = (stored.open()?, stored.inode());
         let lender = root::borrowed_len(stored)
             .map(|len| HostFile::open(len, || root::open(stored)))

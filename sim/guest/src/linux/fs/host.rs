@@ -4,6 +4,9 @@
 //! their inode numbers, owners or order. Installed files show when they were modified, since caches
 //! of compiled code depend on that. Those of [`Program::host_path`](crate::Program::host_path) do
 //! not, since a checkout sets their times.
+//!
+//! Nobody has chosen the installed files for the guest, and keys lie among them. So it sees only
+//! those that every user of the host may read, unless its own program is private too.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -22,6 +25,7 @@ use starling_world::fence;
 
 use super::access::Access;
 use super::paths::{self, At, Found, Node};
+use super::volume::Stored;
 use super::{proc, root, status};
 use crate::host_files;
 use crate::internal::{Amend, Mount, Rewrite};
@@ -44,6 +48,8 @@ const KNOWN_MAX: usize = 1 << 18;
 /// The real paths at and below which a process can read.
 pub(crate) struct Roots {
     installed: Vec<PathBuf>,
+    /// The installations of programs that other users cannot read, as a umask of 077 makes them.
+    private: Vec<PathBuf>,
     given: Vec<PathBuf>,
     mounts: Vec<Mount>,
     rewrite: Option<Rewrite>,
@@ -64,6 +70,8 @@ pub(crate) struct Real {
 struct Facts {
     /// After symbolic links. `None`: nothing is there, or neither a file nor a folder.
     real: Option<Real>,
+    /// True if other users may not read that file, or enter that folder.
+    is_private: bool,
     /// Of a symbolic link: its text, and where it leads in the end.
     link: Option<(PathBuf, Option<PathBuf>)>,
 }
@@ -109,19 +117,21 @@ impl Roots {
             [Some(normal(&path)), fence::lifted(|| host_files::canonical(&path).ok())]
         });
         let mut installed: Vec<PathBuf> = SYSTEM.map(PathBuf::from).into();
+        let mut private = Vec::new();
         for program in programs.flatten() {
-            let folder = program.parent().unwrap_or(&program);
-            let is_installed = folder.ends_with("bin") || folder.ends_with("sbin");
-            let names = ["lib"].iter().chain(INSTALLED.iter().filter(|_| is_installed));
-            let beside = names.map(|name| folder.with_file_name(name));
             let packages = packages_of(&program, &extras.mounts);
-            for path in packages.into_iter().chain(beside).chain([program.clone()]) {
+            let is_private = facts(&program).is_private;
+            for path in packages.into_iter().chain(installation_of(&program)) {
+                if is_private {
+                    private.push(path.clone());
+                }
                 let is_new = !installed.iter().any(|root| path.starts_with(root));
                 installed.extend((is_new && facts(&path).real.is_some()).then_some(path));
             }
         }
         Self {
             installed,
+            private,
             given: program.host_paths.iter().map(|path| normal(path)).collect(),
             mounts: extras.mounts.clone(),
             rewrite: extras.rewrite,
@@ -149,6 +159,13 @@ impl Roots {
         amended.or_else(|| fence::lifted(|| rewrite?(&self.mounts, real)))
     }
 
+    /// True if a guest may see the private file at this real path, which is among installed ones.
+    fn shows_private(&self, real: &Path) -> bool {
+        let is_chosen = |mount: &Mount| is_within(real, &mount.source);
+        self.private.iter().chain(&self.given).any(|root| is_within(real, root))
+            || self.mounts.iter().any(is_chosen)
+    }
+
     /// The real path of a guest's `path`, if it may read that.
     fn real<'a>(&self, path: &'a Path) -> Option<Cow<'a, Path>> {
         let is_plain =
@@ -156,6 +173,24 @@ impl Roots {
         let mounted = mounted(&self.mounts, path).map(|(_, real)| real.into());
         mounted.or_else(|| is_plain().then_some(path.into()))
     }
+}
+
+/// The real paths that belong to the real `program`.
+fn installation_of(program: &Path) -> Vec<PathBuf> {
+    let folder = program.parent().unwrap_or(program);
+    let mut paths = vec![folder.with_file_name("lib")];
+    if folder.ends_with("bin") || folder.ends_with("sbin") {
+        for name in INSTALLED {
+            let mut path = folder.with_file_name(name);
+            // That has the data of all the user's applications, such as keyrings and mail.
+            if path.ends_with(".local/share") {
+                path.push(program.file_name().unwrap_or_default());
+            }
+            paths.push(path);
+        }
+    }
+    paths.push(program.to_owned());
+    paths
 }
 
 /// The outermost `node_modules` above a real `program`, in which Node.js finds its dependencies.
@@ -194,6 +229,16 @@ pub(super) fn open_as(path: &Path, real: &Path) -> std::io::Result<File> {
     })?;
     inputs::note_file(path, &location);
     fence::lifted(|| File::open(location))
+}
+
+/// Notes that a guest opens `file`, if that is a copy of a real file. A bundle has only those.
+pub(super) fn note_use_of_copy(file: &Stored) {
+    let original = file.volume.with(|disk| disk.attributes(file.number)?.copy_of.clone());
+    if let Ok(Some(real)) = original
+        && let Err(error) = host_files::open_copy(&real)
+    {
+        give_up(format!("a guest opens its copy of {real:?}: {error}."));
+    }
 }
 
 /// The list of the host's libraries, padded. The dynamic linker maps it before them, so its real
@@ -253,6 +298,8 @@ fn facts(path: &Path) -> Facts {
         let link = link.map(|text| (text, host_files::canonical(path).ok()));
         let found = if link.is_some() { host_files::status(path).ok() } else { own };
         let found = found.filter(|found| found.is_dir() || found.is_file());
+        let is_private =
+            found.is_some_and(|found| found.mode & if found.is_dir() { 0o001 } else { 0o004 } == 0);
         let real = found.map(|found| match found.is_dir() {
             true => Real { mode: S_IFDIR | 0o755, len: 4_096, modified_ns: status::start_ns() },
             false => Real {
@@ -261,7 +308,7 @@ fn facts(path: &Path) -> Facts {
                 modified_ns: i128::from(found.modified_s) * 1_000_000_000,
             },
         });
-        Facts { real, link }
+        Facts { real, is_private, link }
     };
     KNOWN.with(|known| cached(known, path, || fence::lifted(ask)))
 }
@@ -275,7 +322,7 @@ pub(crate) fn find(process: &Process, path: &Path) -> Option<Node> {
 fn look_up(process: &Process, path: &Path) -> Option<Node> {
     let roots = roots(process);
     let (on_host, mount) = (roots.real(path)?, mounted(&roots.mounts, path));
-    let Facts { real, link } = facts(&on_host);
+    let Facts { real, is_private, link } = facts(&on_host);
     if let Some((text, end)) = link {
         if mount.as_ref().is_some_and(|(mount, _)| mount.is_volume) {
             return Some(Node::Link(text));
@@ -290,6 +337,9 @@ fn look_up(process: &Process, path: &Path) -> Option<Node> {
         }
     }
     let is_installed = roots.installed.iter().any(|root| is_within(&on_host, root));
+    if is_installed && is_private && !roots.shows_private(&on_host) {
+        return None;
+    }
     let is_hidden = process.program.extras.hidden.iter().any(|name| path.ends_with(name));
     let mut real = real.filter(|_| is_installed || !is_hidden)?;
     if let Some(bytes) = roots.relocated(path, &on_host) {
@@ -362,6 +412,7 @@ pub(crate) fn executable(process: &Process, text: &[u8]) -> Result<Executable> {
     } else if let Some(stored) = node.stored().filter(|one| root::borrowed_len(one).is_some()) {
         root::open(stored)?
     } else if let Some(stored) = node.stored() {
+        note_use_of_copy(stored);
         let handle = stored.open()?;
         stored.volume.with(|disk| shared::unnamed(disk.contents(handle.id)?))??
     } else {

@@ -82,6 +82,13 @@ pub(crate) fn prepare(program: &Program) -> std::result::Result<(), String> {
             failed = path;
             install_entry(disk, &encode_path(path), entry, now.times_ns[1])?;
         }
+        for (path, real) in program.extras.originals.iter() {
+            // A later volume may have covered it.
+            let Ok(found) = disk.metadata(&encode_path(path)) else { continue };
+            if let Some(attributes) = disk.attributes_mut(found.inode) {
+                attributes.copy_of = Some(real.clone());
+            }
+        }
         // The machine of a client has no home directory yet.
         if program.extras.root.is_none() {
             install_folder(disk, Path::new("/data"))?;

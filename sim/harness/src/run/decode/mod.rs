@@ -14,6 +14,7 @@ pub(crate) mod reader;
 pub(crate) use self::http1::http_target;
 use self::reader::Reader;
 use crate::report::steps::{Effect, Medium};
+use crate::secrets::masked;
 
 /// The decoder of one connection. It gets the writes of both sides in the order of their times.
 pub trait Protocol: Send {
@@ -94,6 +95,14 @@ impl Frame {
     /// A frame on a connection that has one stream.
     pub const fn new(len: usize, kind: FrameKind, text: String) -> Self {
         Self { len, kind, text, stream: 0, operation: String::new(), is_cut: false }
+    }
+
+    /// Its words go into plans and pages.
+    fn mask_secrets(&mut self) {
+        self.text = masked(std::mem::take(&mut self.text));
+        if let FrameKind::Begins(heading) = &mut self.kind {
+            heading.name = masked(std::mem::take(&mut heading.name));
+        }
     }
 
     /// A whole message. Without any `text`, it is a [`FrameKind::Control`].

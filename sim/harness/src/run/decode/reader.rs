@@ -142,9 +142,10 @@ impl Pending {
             match protocol.next(is_reply, &self.bytes[start..]) {
                 // A second frame without bytes would be followed by a third.
                 Next::Frame(frame) if was_empty && frame.len == 0 => reading.rest = Rest::Pending,
-                Next::Frame(frame) if frame.len <= self.bytes.len() - start => {
+                Next::Frame(mut frame) if frame.len <= self.bytes.len() - start => {
                     (start, was_empty) = (start + frame.len, frame.len == 0);
                     self.is_cut = frame.is_cut;
+                    frame.mask_secrets();
                     reading.frames.push(frame);
                 }
                 Next::Frame(_) | Next::Partial => reading.rest = Rest::Pending,

@@ -10,6 +10,7 @@ use starling_guest::host_files::{self, Status};
 use starling_guest::internal::{Body, Extras, Mount, TreeEntry};
 
 use super::APP_FOLDER;
+use super::escapes::Escapes;
 use crate::file::node::Node;
 use crate::file::program::Surroundings;
 use crate::file::volumes::{self, normal};
@@ -25,6 +26,9 @@ pub(super) struct Files {
     /// They keep real files from showing where the copy has lost one.
     mounts: Vec<Mount>,
     project: PathBuf,
+    /// The real files, by the paths of their copies.
+    originals: Arc<BTreeMap<PathBuf, PathBuf>>,
+    pub(super) escapes: Escapes,
     /// The virtual environments from which its programs run. They stay real, and read-only.
     pub(super) installations: Vec<PathBuf>,
 }
@@ -44,12 +48,17 @@ impl Files {
         }
         let Found { entries, installations, .. } = walk.found;
         let mut tree = Vec::new();
+        let mut originals = BTreeMap::new();
+        let mut escapes = Escapes::default();
         for (path, status) in &entries {
-            let entry = entry(&project.join(path), status);
-            tree.push((
-                app.join(path),
-                entry.map_err(|error| settings.problem(unreadable(path, &error)))?,
-            ));
+            let real = project.join(path);
+            let entry =
+                entry(&real, status).map_err(|error| settings.problem(unreadable(path, &error)))?;
+            escapes.note(project, path, &entry.body);
+            if status.is_file() {
+                originals.insert(app.join(path), real);
+            }
+            tree.push((app.join(path), entry));
         }
         // Programs may also name the files by their real paths.
         if project.iter().count() > 2 && !is_reserved(project) {
@@ -60,7 +69,14 @@ impl Files {
         for path in &installations {
             mounts.push(Mount::new(project.join(path), app.join(path), false));
         }
-        Ok(Self { tree: tree.into(), mounts, project: project.into(), installations })
+        Ok(Self {
+            tree: tree.into(),
+            mounts,
+            project: project.into(),
+            originals: originals.into(),
+            escapes,
+            installations,
+        })
     }
 
     /// `program`, with the copy in place of the real files.
@@ -72,6 +88,7 @@ impl Files {
         extras.installed.extend(real);
         extras.mounts.extend_from_slice(&self.mounts);
         extras.initial_tree = Arc::clone(&self.tree);
+        extras.originals = Arc::clone(&self.originals);
         extras.unlisted = None;
         program
     }
@@ -196,7 +213,7 @@ fn entry(real: &Path, status: &Status) -> std::io::Result<TreeEntry> {
     } else if status.is_symlink() {
         Body::Link(host_files::read_link(real)?)
     } else {
-        Body::Bytes(host_files::read(real)?.into())
+        Body::Bytes(host_files::read_for_copy(real)?.into())
     };
     let mut entry = TreeEntry::new(body, status.mode & 0o1777, [0; 2]);
     entry.modified_s = status.modified_s.try_into().ok();

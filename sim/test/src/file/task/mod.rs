@@ -3,6 +3,7 @@
 //! Its machine runs an idle program. The command and its check run beside that, as scripts do.
 
 mod copy;
+mod escapes;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,7 +11,9 @@ use std::time::Duration;
 
 use starling_guest::internal::Extras;
 use starling_harness::Fault;
+use starling_harness::internal::SECRET_BYTES_MIN;
 
+use self::escapes::Escapes;
 use super::node::Node;
 use super::program::{self, Surroundings};
 use super::runner::Caller;
@@ -52,6 +55,9 @@ pub(crate) struct Task {
     pub(crate) has_all_files: bool,
     /// The installations in that folder that were not copied.
     pub(crate) read_only: Vec<PathBuf>,
+    pub(crate) escapes: Escapes,
+    /// The values that its words may have from variables of the shell, by name.
+    pub(crate) from_shell: BTreeMap<String, String>,
 }
 
 /// True if the service at `node` is a task. It refuses what a task cannot have.
@@ -143,9 +149,18 @@ pub(super) fn read(
         project: context.folder.to_owned(),
         has_all_files: settings.get("files").is_none(),
         read_only: files.installations,
+        escapes: files.escapes,
+        from_shell: from_shell(context),
         words,
     };
     Ok((task, replica))
+}
+
+fn from_shell(context: &Context<'_>) -> BTreeMap<String, String> {
+    let used = context.variables.used.borrow();
+    let mut variables = context.shared.given.shell.clone();
+    variables.retain(|name, value| used.contains(name) && value.len() >= SECRET_BYTES_MIN);
+    variables
 }
 
 /// The variables at `node`, with only those values that stand in the file itself.

@@ -33,6 +33,8 @@ const PADDING_BYTES_MAX: u64 = 1 << 20;
 pub(super) struct Packed {
     pub(super) path: PathBuf,
     pub(super) len: u64,
+    /// What the bundle gets in place of the file's bytes.
+    pub(super) excerpt: Option<String>,
 }
 
 /// Keeps an archive within the limits.
@@ -71,7 +73,7 @@ pub(super) fn write(
     let folder = std::path::absolute(path)?.with_file_name("");
     fs::create_dir_all(&folder)?;
     let partial =
-        tempfile::Builder::new().permissions(Permissions::from_mode(0o666)).tempfile_in(folder)?;
+        tempfile::Builder::new().permissions(Permissions::from_mode(0o600)).tempfile_in(folder)?;
     let mut tar = Builder::new(GzEncoder::new(partial, Compression::fast()));
     let mut size = Size::default();
     let mut append = |name: &str, len: u64, bytes: &mut dyn Read| {
@@ -85,10 +87,13 @@ pub(super) fn write(
     for (name, text) in [(MANIFEST, &*serde_json::to_string(manifest)?), (PLAN, plan)] {
         append(name, text.len() as u64, &mut text.as_bytes())?;
     }
-    for (number, Packed { path, len }) in files.iter().enumerate() {
-        File::open(path)
-            .and_then(|mut file| append(&format!("{CONTENTS}/{number}"), *len, &mut file))
-            .map_err(|error| Error::other(format!("at {}: {error}", path.display())))?;
+    for (number, Packed { path, len, excerpt }) in files.iter().enumerate() {
+        let name = format!("{CONTENTS}/{number}");
+        let appended = match excerpt {
+            Some(text) => append(&name, *len, &mut text.as_bytes().chain(io::repeat(b'\n'))),
+            None => File::open(path).and_then(|mut file| append(&name, *len, &mut file)),
+        };
+        appended.map_err(|error| Error::other(format!("at {}: {error}", path.display())))?;
     }
     Ok(tar.into_inner()?.finish()?.persist(path)?.metadata()?.len())
 }

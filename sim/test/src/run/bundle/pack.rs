@@ -51,7 +51,7 @@ pub(crate) fn pack(
     }
     let path = arguments.output.clone().unwrap_or_else(|| default_path(what, location));
     let write = || {
-        let packer = Packer::of(file, of_configuration, collected, arguments.small)?;
+        let packer = Packer::of(file, of_configuration, collected, arguments.whole_images)?;
         packer.list(file);
         let manifest = Manifest::new(file, location, packer.snapshot);
         for name in manifest.variables.keys() {
@@ -103,7 +103,12 @@ struct Packer {
 }
 
 impl Packer {
-    fn of(file: &File, of_configuration: Uses, of_run: Uses, is_small: bool) -> io::Result<Self> {
+    fn of(
+        file: &File,
+        of_configuration: Uses,
+        of_run: Uses,
+        wants_images: bool,
+    ) -> io::Result<Self> {
         let mut packer = Self::default();
         packer.snapshot.working_folder = std::env::current_dir()?;
         for (path, how) in of_run {
@@ -113,7 +118,10 @@ impl Packer {
         for (path, how) in of_configuration {
             packer.add(path.as_ref(), how, |_| true)?;
         }
-        let how = if is_small { Use::Look } else { Use::Read };
+        for (path, text) in &file.variable_files {
+            packer.add_excerpt(path, text)?;
+        }
+        let how = if wants_images { Use::Read } else { Use::Look };
         for image in file.images.iter().map(|one| &one.image) {
             for (_, entry) in image.listing() {
                 if let Kind::File(name, _) = entry.kind {
@@ -139,6 +147,19 @@ impl Packer {
         Ok(())
     }
 
+    /// Packs `text` in place of the file of variables at `path`, unless the run has opened that.
+    fn add_excerpt(&mut self, path: &Path, text: &str) -> io::Result<()> {
+        let path = self.snapshot.capture(path)?;
+        let entry = self.snapshot.entries.entry(path.clone()).or_default();
+        if !matches!(entry.contents, Contents::Numbered(_)) {
+            // Empty lines keep its size, which the run may have seen.
+            entry.status.len = entry.status.len.max(text.len() as u64);
+            entry.contents = Contents::Numbered(self.files.len());
+            self.files.push(Packed { path, len: entry.status.len, excerpt: Some(text.to_owned()) });
+        }
+        Ok(())
+    }
+
     fn contents_of(&mut self, path: &Path) -> io::Result<Contents> {
         let found = path.metadata()?;
         if !found.is_file() && path != Path::new("/dev/null") {
@@ -147,7 +168,7 @@ impl Packer {
             return Ok(Contents::Denied);
         }
         let number = self.numbers.entry((found.dev(), found.ino())).or_insert_with(|| {
-            self.files.push(Packed { path: path.to_owned(), len: found.len() });
+            self.files.push(Packed { path: path.to_owned(), len: found.len(), excerpt: None });
             self.files.len() - 1
         });
         Ok(Contents::Numbered(*number))
@@ -161,8 +182,10 @@ impl Packer {
             let is_packed = matches!(entry.contents, Contents::Numbered(_));
             if cache.as_ref().is_some_and(|cache| path.starts_with(cache)) {
                 of_images += usize::from(is_packed);
-            } else if is_packed {
-                output::line(&format!("file       {}", shown(&path.to_string_lossy())));
+            } else if let Contents::Numbered(number) = entry.contents {
+                let is_excerpt = self.files[number].excerpt.is_some();
+                let label = if is_excerpt { "used lines" } else { "file      " };
+                output::line(&format!("{label} {}", shown(&path.to_string_lossy())));
             } else {
                 without_contents += 1;
             }

@@ -49,8 +49,7 @@ pub(super) async fn judge(task: &Task) {
     let check = finding.invariant.take().unwrap_or_default();
     let mut damage = Damage::new(std::mem::take(&mut finding.text), at_ns);
     if let Some((fault, call)) = only_fault().zip(ended.faulty) {
-        STATE
-            .with_borrow(|state| real::add(&mut damage, task, (&fault, &call), &state.usual_paths));
+        STATE.with_borrow(|state| real::add(&mut damage, task, (&fault, &call), &state.usual));
     }
     let mut stated = Stated::new(&check, Demand::NeverFalse, Some(false), finding);
     stated.damage = Some(damage.into());

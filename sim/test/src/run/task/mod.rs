@@ -10,6 +10,7 @@
 mod files;
 mod judge;
 mod real;
+mod real_copy;
 mod rules;
 
 use std::cell::RefCell;
@@ -26,6 +27,7 @@ use starling_world::disk::{self, Disk};
 use starling_world::time;
 
 use self::files::Files;
+use self::real_copy::Usual;
 use self::rules::Reference;
 use super::service;
 use crate::file::File;
@@ -43,8 +45,7 @@ const PAUSE: Duration = Duration::from_secs(61);
 struct State {
     /// Only a task without a check has one.
     reference: Option<Arc<Reference>>,
-    /// The paths that an undisturbed run has used.
-    usual_paths: BTreeSet<PathBuf>,
+    usual: Usual,
     /// How the run with the fault has ended.
     ended: Option<Ended>,
     /// Why nothing can be tested.
@@ -107,7 +108,8 @@ async fn undisturbed_runs(task: &Task) -> Result<(), String> {
     let new = run_from_start().await?;
     let synced = on_disk(Disk::take_synced_versions);
     let paths = take_tally().paths;
-    STATE.with_borrow_mut(|state| state.usual_paths = paths);
+    let foreign_file = foreign_file(task, &paths);
+    STATE.with_borrow_mut(|state| state.usual = Usual { paths, foreign_file });
     if !task.has_check {
         let is_repeatable = run(task, Caller::Task).await.end == End::Success;
         time::sleep(PAUSE).await;
@@ -119,6 +121,20 @@ async fn undisturbed_runs(task: &Task) -> Result<(), String> {
     }
     on_disk(|disk| disk.restore(&start));
     Ok(())
+}
+
+/// One of `paths` that the command's words name, and that it has written outside of its directory.
+fn foreign_file(task: &Task, paths: &BTreeSet<PathBuf>) -> Option<PathBuf> {
+    let is_named = |path: &PathBuf| {
+        path.to_str().is_some_and(|path| task.words.iter().any(|word| word.contains(path)))
+    };
+    let is_outside = |path: &PathBuf| {
+        path.is_absolute() && !path.starts_with(APP_FOLDER) && !path.starts_with(&task.project)
+    };
+    // A new disk has no files outside of the directory.
+    let is_written =
+        |path: &PathBuf| on_disk(|disk| disk.metadata(path)).is_ok_and(|found| !found.is_dir);
+    paths.iter().find(|path| is_outside(path) && is_named(path) && is_written(path)).cloned()
 }
 
 /// Runs the command, which must succeed.

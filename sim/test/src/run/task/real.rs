@@ -1,28 +1,34 @@
 //! Writes the line for a shell that injects a fault of a task on a real kernel.
 //!
-//! The line makes its own copy of the directory, so that no real file is damaged. strace finds a
-//! call by its number among those of a thread. The fewer calls count, the more surely it is the
-//! same one, so the line names the call's file if that has the same name in each run.
+//! The line runs in a [copy](super::real_copy) of the directory, so that no real file is damaged.
+//! strace finds a call by its number among those of a thread. The fewer calls count, the more
+//! surely it is the same one, so the line names the call's file if that has the same name in each
+//! run.
 
-use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use starling_guest::internal::{FaultyCall, Place};
 use starling_harness::internal::Damage;
 use starling_harness::plan::FaultKind;
 
+use super::real_copy::{self, Usual, quoted};
 use crate::file::task::{APP_FOLDER, Task};
 
 /// Without a path, all calls count. These variables make them the same as in the simulator.
-const LIKE_THE_SIMULATOR: [&str; 3] =
-    ["HOME=\"$(mktemp -d)\"", "PYTHONDONTWRITEBYTECODE=1", "PYTHONUNBUFFERED=1"];
+const LIKE_THE_SIMULATOR: [&str; 3] = [NEW_HOME, "PYTHONDONTWRITEBYTECODE=1", "PYTHONUNBUFFERED=1"];
 
-/// Adds to `damage` how to inject `fault` at `call`. `usual` are the paths of an undisturbed run.
+const NEW_HOME: &str = "HOME=\"$(mktemp -d)\"";
+
+/// These keep a command that uses its home directory from the user's real settings and data.
+const AWAY_FROM_HOME: [&str; 5] =
+    [NEW_HOME, "XDG_CACHE_HOME=", "XDG_CONFIG_HOME=", "XDG_DATA_HOME=", "XDG_STATE_HOME="];
+
+/// Adds to `damage` how to inject `fault` at `call`.
 pub(super) fn add(
     damage: &mut Damage,
     task: &Task,
     (fault, call): (&FaultKind, &FaultyCall),
-    usual: &BTreeSet<PathBuf>,
+    usual: &Usual,
 ) {
     let mut caveats = Vec::new();
     // A full disk still takes the part of a write that goes over old bytes.
@@ -35,14 +41,18 @@ pub(super) fn add(
              tmpfs instead",
         );
         let limit = call.file_bytes.unwrap_or(0) + room;
-        Some(format!("(trap '' XFSZ; prlimit --fsize={limit} {})", command(task)))
+        Some(format!("(trap '' XFSZ; prlimit --fsize={limit} {})", command(task, usual)))
     } else {
         strace(task, (fault, call), usual, &mut caveats)
     };
     let Some(injected) = injected else { return };
-    let source = quoted(&task.project.join(".").to_string_lossy());
-    damage.real = Some(format!("cd \"$(mktemp -d)\" && cp -a {source} . && {injected}"));
-    damage.caveats = caveats.into_iter().map(str::to_owned).collect();
+    match real_copy::line(task, usual, &injected) {
+        Ok(line) => {
+            damage.real = Some(line);
+            damage.caveats = caveats.into_iter().map(str::to_owned).collect();
+        }
+        Err(why) => damage.caveats = vec![format!("no line repeats this safely: {why}")],
+    }
 }
 
 /// `None`: strace has no such fault.
@@ -50,11 +60,11 @@ pub(super) fn add(
 fn strace(
     task: &Task,
     (fault, call): (&FaultKind, &FaultyCall),
-    usual: &BTreeSet<PathBuf>,
+    usual: &Usual,
     caveats: &mut Vec<&str>,
 ) -> Option<String> {
     let is_known = |place: &&Place| {
-        place.path.as_ref().is_none_or(|path| usual.contains(path) && in_copy(path).is_some())
+        place.path.as_ref().is_none_or(|path| usual.paths.contains(path) && in_copy(path).is_some())
     };
     let place = call.places.iter().filter(is_known).min_by_key(|place| place.is_shared)?;
     // A full disk stays full.
@@ -89,11 +99,13 @@ fn strace(
     let (name, number) = (call.name, place.number);
     let inject = format!("-e trace={name} -e inject={name}:{what}:when={number}{later}");
     Some(match place.path.as_deref().and_then(in_copy) {
-        Some(path) => format!("strace -f -qq -P {path} {inject} {}", with_variables(task, &[])),
+        Some(path) => {
+            format!("strace -f -qq -P {path} {inject} {}", with_variables(task, usual, &[]))
+        }
         // On a terminal, a program writes its output in other pieces.
         None => format!(
             "strace -f -qq {inject} {} 2>&1 | cat",
-            with_variables(task, &LIKE_THE_SIMULATOR)
+            with_variables(task, usual, &LIKE_THE_SIMULATOR)
         ),
     })
 }
@@ -110,14 +122,14 @@ fn in_copy(path: &Path) -> Option<String> {
 }
 
 /// The command behind the options of strace that set its variables, and `more`.
-fn with_variables(task: &Task, more: &[&str]) -> String {
-    let options = variables(task, more).into_iter().map(|one| format!("-E {one}"));
+fn with_variables(task: &Task, usual: &Usual, more: &[&str]) -> String {
+    let options = variables(task, usual, more).into_iter().map(|one| format!("-E {one}"));
     Vec::from_iter(options.chain(words(task))).join(" ")
 }
 
 /// The command, behind `env` if it has variables.
-fn command(task: &Task) -> String {
-    let mut all = variables(task, &[]);
+fn command(task: &Task, usual: &Usual) -> String {
+    let mut all = variables(task, usual, &[]);
     if !all.is_empty() {
         all.insert(0, "env".to_owned());
     }
@@ -126,8 +138,12 @@ fn command(task: &Task) -> String {
 }
 
 /// Those that are not shown come from the shell that runs the line.
-fn variables(task: &Task, more: &[&str]) -> Vec<String> {
+fn variables(task: &Task, usual: &Usual, more: &[&str]) -> Vec<String> {
     let mut all = Vec::from_iter(more.iter().map(|one| (*one).to_owned()));
+    if usual.uses_home() {
+        all.retain(|one| one != NEW_HOME);
+        all.extend(AWAY_FROM_HOME.map(str::to_owned));
+    }
     for (name, value) in &task.variables {
         all.extend(value.iter().map(|value| format!("{}={}", quoted(name), word(task, value))));
     }
@@ -142,22 +158,23 @@ fn words(task: &Task) -> impl Iterator<Item = String> {
 fn word(task: &Task, text: &str) -> String {
     let project = task.project.to_string_lossy();
     if task.project.parent().is_none() || !text.contains(&*project) {
-        return quoted(text);
+        return without_secrets(task, text);
     }
     let parts = text
         .split(&*project)
-        .map(|part| if part.is_empty() { String::new() } else { quoted(part) });
+        .map(|part| if part.is_empty() { String::new() } else { without_secrets(task, part) });
     Vec::from_iter(parts).join("\"$PWD\"")
 }
 
-/// `text` as one word of a shell, without a character that a terminal would act on.
-fn quoted(text: &str) -> String {
-    if !text.contains(char::is_control) {
-        return shlex::try_quote(text).unwrap_or_default().into_owned();
+/// `text` as one word, which names each variable of the shell in place of its value.
+fn without_secrets(task: &Task, text: &str) -> String {
+    for (name, value) in &task.from_shell {
+        if let Some((before, after)) = text.split_once(value) {
+            let side = |part: &str| {
+                if part.is_empty() { String::new() } else { without_secrets(task, part) }
+            };
+            return format!("{}\"${name}\"{}", side(before), side(after));
+        }
     }
-    let escape = |byte: u8| match byte {
-        b' '..=b'~' if !b"'\\".contains(&byte) => char::from(byte).to_string(),
-        _ => format!("\\x{byte:02x}"),
-    };
-    format!("$'{}'", String::from_iter(text.bytes().map(escape)))
+    quoted(text)
 }
