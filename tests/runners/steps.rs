@@ -224,6 +224,12 @@ fn lints() -> Vec<Step> {
         ),
         lint("lint", "clippy, real world", REAL),
         lint("lint-sim", "clippy, simulated world", SIMULATED).in_sim(),
+        step(
+            "check",
+            "plain cargo compiles every target",
+            "check -q --workspace --all-targets",
+            Check::Succeeds,
+        ),
         step("docs", "rustdoc, every link", "doc -q --workspace --no-deps", Check::Succeeds),
     ]
 }
