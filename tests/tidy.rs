@@ -187,7 +187,7 @@ fn imports_of_the_guest_kernel_only_go_down() {
 
 /// The modules of the harness, from the bottom up. Each imports only from earlier rows.
 const HARNESS_LAYERS: &[&str] = &[
-    "dice machine catalog",
+    "dice machine catalog secrets",
     "text program_output output confinement fault_kinds",
     "effect host twins",
     "plan",
