@@ -49,7 +49,7 @@ pub mod clock;
 #[cfg(madsim)]
 #[doc(hidden)]
 pub mod debugger;
-#[cfg(any(madsim, test))]
+#[cfg(madsim)]
 pub mod disk;
 #[cfg(madsim)]
 pub mod event;

@@ -70,7 +70,6 @@ pub(super) struct Exposed {
 
 impl Disk {
     /// The files that the run has written and that still have a name.
-    #[cfg(madsim)]
     pub(crate) fn written_files(&self) -> Vec<(String, Content)> {
         let mut files = Vec::new();
         for (id, inode) in self.inodes.iter().filter(|(_, inode)| inode.links > 0) {

@@ -3,7 +3,6 @@
 
 use super::{Disk, HandleId};
 
-#[cfg(madsim)]
 pub use super::end_faults as heal;
 
 #[doc(hidden)]

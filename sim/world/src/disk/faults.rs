@@ -117,7 +117,6 @@ impl Faults {
         }
     }
 
-    #[cfg(madsim)]
     pub(super) fn reseed(&mut self, seed: u64) {
         self.future = seed;
         self.asked().future = seed;
@@ -241,7 +240,6 @@ impl Disk {
         }
     }
 
-    #[cfg(madsim)]
     pub(crate) const fn defers_faults(&self) -> bool {
         self.faults.deferred.is_some()
     }

@@ -102,7 +102,6 @@ impl Disk {
     }
 
     /// Sets the simulated time.
-    #[cfg(any(madsim, test))]
     pub(crate) fn advance(&mut self, now_ns: u64) {
         self.now_ns = now_ns;
         if now_ns >= self.sequence.next_look_ns {

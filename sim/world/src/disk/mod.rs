@@ -29,39 +29,31 @@
 //! permissions, times, holes or mappings. Guests get those from the modules `nodes` and `linux`.
 
 mod deprecated;
-#[cfg(madsim)]
 pub use deprecated::*;
 
 mod contents;
-#[cfg(madsim)]
 mod control;
 mod crash;
-#[cfg(madsim)]
 mod export;
 mod faults;
 mod file;
-#[cfg(madsim)]
 mod fingerprint;
 mod inspect;
 mod journal;
-#[cfg(madsim)]
 pub(crate) mod kinds;
 mod linux;
-#[cfg(madsim)]
 mod listing;
 mod losses;
 mod model;
 mod names;
 mod nodes;
 mod packed;
-#[cfg(madsim)]
 mod sharing;
 mod sparse;
 #[cfg(test)]
 mod tests;
 mod timing;
 
-#[cfg(madsim)]
 pub use control::{
     counters, cut, dump, edit, end_faults, fail_reads, fail_syncs, fail_writes,
     keep_at_next_power_loss, limit_capacity, lose, lose_writes, pending, put, restore, rot, slow,
@@ -78,7 +70,6 @@ pub use inspect::{DumpEntry, Snapshot, Space, UNLIMITED_BYTES};
 pub use journal::FileSystem;
 #[doc(hidden)]
 pub use linux::Mirror;
-#[cfg(madsim)]
 #[doc(hidden)]
 pub use listing::Listed;
 #[doc(hidden)]

@@ -45,7 +45,6 @@ impl Sparse {
     }
 
     /// The first offset from `from` on at which both have a byte, and another one.
-    #[cfg(madsim)]
     pub(super) fn first_difference(&self, other: &Self, from: usize) -> Option<usize> {
         let end = self.len.min(other.len);
         let starts =

@@ -50,7 +50,6 @@ impl Timing {
 
 impl Disk {
     /// Draws all further times and faults from `seed`.
-    #[cfg(madsim)]
     pub(crate) fn reseed(&mut self, seed: u64) {
         self.timing.rng = Timing::new(seed).rng;
         self.faults.reseed(seed);
