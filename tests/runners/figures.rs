@@ -56,7 +56,7 @@ const SEEDS: &[&str] = &["\ntime ", " at once:", " to 1,"];
 
 const MEASUREMENTS: &[Measurement] = &[
     Measurement {
-        command: "node bench --spawn 3 --bare --json --reads 1 --r 1",
+        command: "node bench --spawn 3 --bare --json --reads 1 --r 1 --sloppy true",
         figures: &[plain("GET, R=1: throughput relative to a bare HTTP server", SHARE)],
     },
     Measurement {
@@ -89,14 +89,14 @@ const MEASUREMENTS: &[Measurement] = &[
         }],
     },
     Measurement {
-        command: "node bench --spawn 3 --bare --json --reads 1 --r 1 --keys 300000",
+        command: "node bench --spawn 3 --bare --json --reads 1 --r 1 --sloppy true --keys 300000",
         figures: &[plain(
             "GET, R=1, 300,000 keys, most on disk: throughput relative to a bare HTTP server",
             SHARE,
         )],
     },
     Measurement {
-        command: "node bench --spawn 3 --secure --json --reads 1 --r 1",
+        command: "node bench --spawn 3 --secure --json --reads 1 --r 1 --sloppy true",
         figures: &[plain(
             "GET with TLS and access tokens: throughput relative to GET without",
             SHARE,

@@ -411,10 +411,17 @@ fn acked(key: &Key, reply: WriteReply) -> Answer {
 /// request needed them.
 fn refused(app: &App, refusal: &Refusal, key: &Key, level: Level) -> Problem {
     let problem = Problem::from_refusal(refusal, key);
+    // At R=1, only the confirmation of the ring needs a second node.
+    let lacks_witness = matches!(
+        refusal,
+        Refusal::QuorumUnmet { required: 2.., .. }
+            | Refusal::DeadlineExceeded { required: 2.., .. }
+    );
     match level {
         Level::Each | Level::Global => {
             problem.with_away(&app.coordinator.cluster().view().datacenters_away())
         }
+        Level::One | Level::Count(1) if lacks_witness => problem.without_witness(),
         Level::One | Level::Quorum | Level::All | Level::Count(_) => problem,
     }
 }

@@ -356,6 +356,13 @@ impl Problem {
         self.with("datacenters_away", datacenters.to_vec())
     }
 
+    /// Says why a read of one replica needed two nodes, and how to do without the second.
+    pub(super) fn without_witness(mut self) -> Self {
+        self.detail += "; a strict read needs a second node to confirm that this one is still in \
+                        the ring, and one with sloppy=true does not";
+        self
+    }
+
     /// Makes a response with these methods in `Allow`.
     pub(super) fn allowing(self, methods: &'static str) -> Response {
         let mut response = self.into_response();

@@ -91,6 +91,7 @@ pub(super) struct Load {
     interval: Option<Duration>,
     get_parameters: Option<String>,
     put_parameters: Option<String>,
+    sloppy: Option<String>,
     /// Reads send the context of the last write.
     after: bool,
     value: Bytes,
@@ -117,6 +118,7 @@ impl Load {
             interval,
             get_parameters: args.r.clone().filter(|_| quorums),
             put_parameters: args.w.clone().filter(|_| quorums),
+            sloppy: args.sloppy.filter(|_| quorums).map(|sloppy| sloppy.to_string()),
             after: args.after,
             value: json_value(args.value as usize),
             credentials,
@@ -325,7 +327,9 @@ impl Worker {
     }
 
     fn target(&self, key: u32, parameters: &[(&str, &Option<String>)]) -> String {
-        let given = parameters.iter().filter_map(|(name, value)| Some((*name, value.as_deref()?)));
+        let sloppy = [("sloppy", &self.load.sloppy)];
+        let all = parameters.iter().chain(&sloppy);
+        let given = all.filter_map(|(name, value)| Some((*name, value.as_deref()?)));
         kv_target(BUCKET, &format!("key-{key:08}"), &given.collect::<Vec<_>>())
     }
 

@@ -104,6 +104,9 @@ pub(super) struct BenchArgs {
     /// Replicas that must ack a write: one, quorum, all, each, global or a number
     #[arg(long)]
     w: Option<String>,
+    /// Count fallbacks in place of replicas that are down [default: the node's replication.sloppy]
+    #[arg(long)]
+    sloppy: Option<bool>,
     /// Let reads ask for what their connection has seen of the key, with after=TOKEN
     #[arg(long, conflicts_with = "bare")]
     after: bool,

@@ -88,6 +88,8 @@ fn unmet_quorum_reports_the_acks_received() {
         503 application/problem+json retry-after=1
         {"detail":"1 of 2 required replicas answered, and no more can be reached now: try again","hinted":0,"outcome":"unknown","received":1,"required":2,"status":503,"title":"Service Unavailable","type":"quorum-unmet"}
         "#);
+        let strict = cluster.send(0, Request::get(format!("{KEY}?r=one"))).await;
+        assert!(line(&strict).contains("one with sloppy=true does not"), "{}", line(&strict));
         let one = cluster.send(0, Request::get(format!("{KEY}?r=one&sloppy=true"))).await;
         assert_eq!(one.status, 200, "the replica that took the write keeps it");
         cluster.stop().await;
