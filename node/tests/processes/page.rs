@@ -103,9 +103,11 @@ const UNRELIABLE_FETCH: &str = r#"
 "#;
 
 async fn until_true(page: &mut Browser, expression: &str) {
-    until(expression, async || match page.value(expression) {
-        serde_json::Value::Bool(true) => Ok(()),
-        _ => Err(page.text("answer") + &page.text("told")),
+    until(expression, async || {
+        if page.value(expression) == true {
+            return Ok(());
+        }
+        Err(page.text("answer") + &page.text("told"))
     })
     .await;
 }

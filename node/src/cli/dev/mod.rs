@@ -24,7 +24,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use self::process::NodeProcess;
-use super::node_file::{self, NewCluster, NewNode};
+use super::node_file::{NewCluster, NewNode};
 use super::{Exit, Failure, block_on, note, print};
 use crate::config::address::HostPort;
 use crate::runtime::net::TcpListener;
@@ -295,7 +295,7 @@ mod tests {
     fn files_say_which_nodes_run() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path().join("a \"b\": c");
-        let made = new_cluster(&args(&dir, Some(4), None)).unwrap();
+        let made = new_cluster(&args(&dir, Some(4), None));
         folder::write(&dir, &made).unwrap();
         assert_eq!(nodes_in(&dir).unwrap(), made.nodes);
 
@@ -314,7 +314,7 @@ mod tests {
     fn folder_with_another_cluster_or_an_error_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
-        let made = new_cluster(&args(dir, None, None)).unwrap();
+        let made = new_cluster(&args(dir, None, None));
         folder::write(dir, &made).unwrap();
         let check = |nodes, port| refuse_other(&args(dir, nodes, port), &made.nodes);
         assert!(check(Some(3), Some(8001)).is_ok());
@@ -337,7 +337,7 @@ mod tests {
         let refused = block_on(async {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let address = listener.local_addr().unwrap().into();
-            refuse_busy(&args.dir, &new_cluster(&args).unwrap().nodes[0], &address).await
+            refuse_busy(&args.dir, &new_cluster(&args).nodes[0], &address).await
         });
         let message = refused.unwrap_err().message;
         assert!(message.ends_with("stop it, or try --port"), "{message}");
