@@ -53,7 +53,6 @@ const NOT_DRAWN: &[(&str, &str)] = &[
     ("GET /v1/export timeout_ms", SAME),
     ("POST /v1/admin/compact", "nodes begin the same work by themselves"),
     ("POST /v1/admin/import", BACKUP),
-    ("POST /v1/admin/quarantine/acknowledge", "only plans that damage a last copy send it"),
     ("POST /v1/admin/repair", "replicas must converge without it"),
     ("POST /v1/cluster/stay-out", "it only sets a flag of the process"),
     ("GET /v1/kv/{bucket}/{key} If-Match", "it only turns the response of a read into 412"),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use starling_world::{machine, task, trace};
+use starling_world::{machine, task, time, trace};
 
 use super::clients::probes;
 use super::cluster::neighbor;
@@ -31,8 +31,11 @@ pub(super) fn start(cluster: &Arc<Cluster>, start_ns: u64) {
     }
     if let Some(start_ms) = losses::start_ms(plan) {
         let cluster = Arc::clone(cluster);
-        let accept = move || losses::run(cluster, Duration::from_millis(start_ms));
-        machine::start(add_machine("loss operator", 1_003), accept);
+        // Its machine comes late, so that a later fault leaves the earlier run alone.
+        task::spawn(async move {
+            time::sleep(Duration::from_millis(start_ms)).await;
+            machine::start(add_machine("loss operator", 1_003), move || losses::run(cluster));
+        });
     }
     if let Some(planned) = plan.neighbor {
         let machines = [add_machine("neighbor seed", 1_001), add_machine("namesake", 1_002)];

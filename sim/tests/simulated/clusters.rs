@@ -277,7 +277,7 @@ fn nothing_is_written_when_too_few_say_what_is_there() {
         let refused = cluster.send(NodeNo(1), Request::delete(format!("{KEY}?w=one"))).await;
         let body = json(&refused);
         assert_eq!((refused.status, &body["outcome"]), (503, &"nothing-written".into()), "{body}");
-        let got = cluster.send(NodeNo(1), Request::get(format!("{KEY}?r=one"))).await;
+        let got = cluster.send(NodeNo(1), Request::get(format!("{KEY}?r=one&sloppy=true"))).await;
         assert_eq!((got.status, &got.body[..]), (200, &b"1"[..]));
     });
 }

@@ -28,9 +28,9 @@ fn an_acked_write_survives_a_power_loss(story: &mut Story) {
         => acks: 3
         power off n
         restart n
-          n3 has read its log; records: 1
           n2 has read its log; records: 1
           n1 has read its log; records: 1
+          n3 has read its log; records: 1
 
         With ack-before-sync, the check durability/sync-before-ack fails.
         ");
@@ -57,8 +57,8 @@ fn a_failed_sync_is_no_ack(story: &mut Story) {
         insta::assert_snapshot!(transcript, @"
         inject: 1 syncs of the disk of n3 fail
         put milk at n1, quorum 3
-          n1 -> n3: Replicate
           n1 -> n2: Replicate
+          n1 -> n3: Replicate
           n2 -> n1: Stored
           n3 cannot write its log, and retries
           n3 can write its log again

@@ -26,8 +26,8 @@ fn a_key_lives_on_its_home_replicas(story: &mut Story) {
         insta::assert_snapshot!(transcript, @"
         put milk at n4, quorum 3
           n4 -> n1: Write
-          n1 -> n2: Replicate
           n1 -> n3: Replicate
+          n1 -> n2: Replicate
           n3 -> n1: Stored
           n2 -> n1: Stored
           n1 -> n4: Written
@@ -54,8 +54,8 @@ fn a_write_waits_for_its_quorum(story: &mut Story) {
         insta::assert_snapshot!(transcript, @"
         drop each time that n1 sends `Replicate` to n3
         put milk at n1, quorum 2
-          n1 -> n2: Replicate
           n1 -> n3: Replicate (dropped)
+          n1 -> n2: Replicate
           n2 -> n1: Stored
         => acks: 2
         drop each time that n1 sends `Replicate` to n2
@@ -90,8 +90,8 @@ fn a_write_is_never_forwarded_twice(story: &mut Story) {
         inject: the connection from n4 to n1 is reset after `Write` took effect
           n4 -> n3: FindWrite
           n4 -> n2: FindWrite
-          n3 -> n4: Found
           n2 -> n4: Found
+          n3 -> n4: Found
         => acks: 2
 
         With lost-write-is-forwarded-again, the story fails.

@@ -41,9 +41,8 @@ pub(crate) fn start_ms(plan: &ClusterPlan) -> Option<u64> {
     Some(times_ms.min()? + DELAY_MS)
 }
 
-/// Acknowledges the quarantine of each node, from `delay` on until the run ends.
-pub(crate) async fn run(cluster: Arc<Cluster>, delay: Duration) {
-    time::sleep(delay).await;
+/// Acknowledges the quarantine of each node, until the run ends.
+pub(crate) async fn run(cluster: Arc<Cluster>) {
     trace::add(events::LossesAccepted.pack());
     loop {
         for node in cluster.plan.node_numbers() {

@@ -70,7 +70,8 @@ pub(crate) fn stored(node: &str) -> Vec<String> {
 
 /// Writes the key through `node`, which waits for `w` acks. Returns their counts.
 pub(crate) async fn put(node: &str, value: &str, w: u8) -> ScriptResult<Value> {
-    let request = Request::put(format!("/v1/kv/cart/7?w={w}"), serde_json::to_vec(value)?);
+    let request =
+        Request::put(format!("/v1/kv/cart/7?w={w}&sloppy=true"), serde_json::to_vec(value)?);
     Ok(send(node, request).await?["acks"].take())
 }
 
