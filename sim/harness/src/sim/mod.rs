@@ -183,10 +183,12 @@ impl Subject for Sim {
     }
 }
 
-/// `report` without the user's secrets. Later runs and shells need the other fields as they are.
+/// `report` without the user's secrets. Later runs, shells and known failures need the other fields
+/// as they are.
 #[cfg(madsim)]
 fn masked_report(report: Report) -> Report {
-    crate::secrets::masked_data(report, &["digest", "inputs", "real", "steps"])
+    let kept = ["check", "digest", "inputs", "invariant", "real", "steps"];
+    crate::secrets::masked_data(report, &kept)
 }
 
 #[cfg(not(madsim))]

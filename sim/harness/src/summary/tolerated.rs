@@ -17,11 +17,16 @@ impl KnownFailure {
     pub fn new(check: &str, symptom: &str) -> Self {
         Self { check: check.trim().to_owned(), symptom: in_one_line(symptom) }
     }
+
+    /// The symptom as a report shows it: without the user's secrets.
+    fn shown_symptom(&self) -> String {
+        crate::secrets::masked(self.symptom.clone())
+    }
 }
 
 impl fmt::Display for KnownFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} with {:?}", self.check.escape_debug(), self.symptom)
+        write!(f, "{} with {:?}", self.check.escape_debug(), self.shown_symptom())
     }
 }
 
@@ -37,9 +42,9 @@ impl<'a> Tolerated<'a> {
     pub(crate) fn runs_like(&mut self, report: &Report) -> Option<&mut Vec<FailedRun>> {
         let place = |(check, text): (&str, String)| {
             let text = in_one_line(&text);
-            self.0
-                .iter()
-                .position(|(known, _)| known.check == check && text.contains(&known.symptom))
+            self.0.iter().position(|(known, _)| {
+                known.check == check && text.contains(&known.shown_symptom())
+            })
         };
         let places: Vec<usize> = failures(report).into_iter().map(place).collect::<Option<_>>()?;
         Some(&mut self.0[*places.first()?].1)
@@ -60,9 +65,9 @@ impl<'a> Tolerated<'a> {
     pub(crate) fn json(&self) -> serde_json::Value {
         self.0
             .iter()
-            .map(|(KnownFailure { check, symptom }, runs)| {
+            .map(|(known, runs)| {
                 let runs = Vec::from_iter(runs.iter().map(|one| &one.run));
-                serde_json::json!({ "check": check, "symptom": symptom, "runs": runs })
+                serde_json::json!({ "check": known.check, "symptom": known.shown_symptom(), "runs": runs })
             })
             .collect()
     }

@@ -249,6 +249,8 @@ impl File {
                 secrets.push((name.clone(), value.clone()));
             }
         }
+        // Each report names the services.
+        secrets.retain(|(_, value)| file.services.iter().all(|service| service.name != *value));
         Ok(Self {
             date,
             inherited,

@@ -67,14 +67,14 @@ fn a_failure_names_its_request_and_hides_no_earlier_effect() {
 fn a_selector_that_never_matches_is_a_mistake_and_an_empty_list_is_a_loss() {
     let Some(project) = site(FORM) else { return };
     for (result, hint) in [("$.data[*].titel", r#"{"title": "#), ("/data/*/title", "has no `*`")] {
-        let parts = ["starling.yml:16: the selector", result, "has never matched", hint];
+        let parts = ["starling.yml:16: the selector `${RESULT}`", "has never matched", hint];
         project.expect(&format!("RESULT={result} doctor"), 1, &parts);
         let text = project.expect(&format!("RESULT={result} FAULT=crash replay 1"), 4, &parts);
         assert!(!text.contains("[set]"), "{text}");
     }
     project.expect("LOSS= replay 1", 1, &["lost"]);
     let Some(project) = site(API) else { return };
-    project.expect("SESSION=/session doctor", 1, &["`/session` has never matched", r#"{"user""#]);
+    project.expect("SESSION=/session doctor", 1, &["`${SESSION}` has never matched", r#"{"user""#]);
 }
 
 #[test]

@@ -390,8 +390,8 @@ fn no_result_has_the_value_of_a_variable_of_the_shell() {
     command: [sh, -c, 'echo \"$$0\" > f', '$KEY']\n    environment: [KEY]",
     );
     let line = "cp -a . ~/copy; cd ~/copy; export KEY='hush \"from\" the shell'
-        \"$PROGRAM\" explore --faults kill --junit a.xml --json a.json --summary a.md > out
-        \"$PROGRAM\" report target/sim-failures/explore-*1.json >> out
+        \"$PROGRAM\" explore --junit a.xml --json a.json --summary a.md > out
+        \"$PROGRAM\" report $(ls target/sim-failures/explore-*.json | head -1) >> out
         cat out; grep -rl hush --exclude=.env . | sed 's/^/leak in /'";
     let (_, text) = directory.shell(line);
     assert!(text.contains("error: ${KEY} ${DB_PASSWORD} ordinary"), "{text}");
