@@ -356,7 +356,7 @@ mod tests {
         damaged: table-0000000001.sst at byte 512: its checksum does not match
           unverified: keys with tokens 0000000000000000 to 3fffffffffffffff, 25.0000 % of the ring
           then: the node starts, and gets that range from other replicas before it counts in reads
-          to do: start the node while the others run; with a single replica, restore a snapshot
+          to do: start the node while the others run; with a single replica, restore a snapshot, or accept the loss with `starling quarantine acknowledge`
         damaged, the node repairs it: 1 damage found; intact: 1 table with 40 entries in 3 blocks (4.0 KiB), 0 segments of log with 0 records (0 B), 0 of them in no table yet
         ");
         assert_eq!(document(&report)["findings"][0]["unverified"]["last"], "3fffffffffffffff");

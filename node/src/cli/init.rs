@@ -332,10 +332,14 @@ mod tests {
 
           starling serve --config n1.yml
 
+        Clients need access tokens: see starling token --help. The commands below make their own:
+
+          export STARLING_SECRET_FILE=secret
+
         Then write a value, read it, and look at the cluster:
 
-          curl -X PUT http://127.0.0.1:8001/v1/kv/fruit/apple -d '{"colour":"red"}'
-          curl http://127.0.0.1:8001/v1/kv/fruit/apple
+          starling put fruit apple '{"colour":"red"}' --node 127.0.0.1:8001
+          starling get fruit apple --node 127.0.0.1:8001
           starling status --node 127.0.0.1:8001
         "#);
         insta::assert_snapshot!(printed("init n1=10.0.0.1 n2=db2 n3=fd00::3 --dir shop"), @r#"

@@ -57,11 +57,18 @@ fn records(file: impl AsRef<[u8]>) -> String {
 #[test]
 fn nothing_is_changed_or_dropped_unless_the_user_asks() {
     let file = "id,text \n 1,  a \nid,text \n";
-    let with = |options: Options| read_with(file, &options);
-    insta::assert_snapshot!(
-        [with(by_id()), with(Options { verbatim: true, ..by_id() }), with(Options { tidy: true, ..by_id() })].join("\n"),
-        @""
-    );
+    let all = [by_id(), Options { verbatim: true, ..by_id() }, Options { tidy: true, ..by_id() }];
+    insta::assert_snapshot!(all.map(|options| read_with(file, &options)).join("\n"), @r#"
+    warning: line 1 has whitespace around a cell, which is kept here and in later lines: --tidy removes it
+    {"key":" 1","value":{"id":" 1","text ":"  a "}}
+    line 3 repeats the header: --tidy skips such rows, and --verbatim imports them
+
+    {"key":" 1","value":{"id":" 1","text ":"  a "}}
+    {"key":"id","value":{"id":"id","text ":"text "}}
+
+    {"key":"1","value":{"id":"1","text":"a"}}
+    warning: line 3 is skipped: it repeats the header
+    "#);
     let misspelt = export(r#"{"key":"a","siblings":[{"value":1,"TTL":60}]}"#);
     assert!(misspelt.starts_with(r#"line 1 has "TTL", which no export line has"#), "{misspelt}");
 }
@@ -82,10 +89,8 @@ fn lines_of_an_export_are_read() {
     {"key":"c","value":1}
     {"key":"d","value":1,"ttl":60}
     {"key":"e","value":1,"expires_at":"2030-01-01T00:00:00.000Z"}
-    warning: line 7 has "note", which is ignored here and in later lines
-    {"key":"f","siblings":[{"value":1,"ttl":7200},{"value":2,"ttl":5}]}
-    warning: line 8 has "expires", which is ignored here and in later lines
-    {"key":"g","value":1}
+    line 7 has "note", which no export line has: an expiry is ttl or expires_at. To store whole records, add --key FIELD
+    line 8 has "expires", "note", which no export line has: an expiry is ttl or expires_at. To store whole records, add --key FIELD
     "#);
 }
 
@@ -185,7 +190,7 @@ fn every_layout_of_a_table_gives_the_same_values() {
     }
     let one = "{\"key\":\"a\",\"value\":{\"column 1\":\"0\",\"ID\":\"a\"}}\n";
     assert!(
-        records(",ID\n0,a,\n\u{feff},ID\n0,a,\n")
+        read_with(",ID\n0,a,\n\u{feff},ID\n0,a,\n", &Options { tidy: true, ..by_id() })
             .ends_with(&format!("{one}warning: line 3 is skipped: it repeats the header\n{one}"))
     );
     assert_eq!(read_with(":ID\n0:a", &Options { separator: Some(b':'), ..by_id() }), one);
@@ -238,7 +243,7 @@ fn later_header_changes_the_reading_only_if_it_has_another_width() {
     warning: line 3 looks like a header, and is taken as a record. The rows below it are read by line 1: if they are another table, import that by itself
     "name" {"id":"name","name":"id"}
     "Tomas" {"id":"Tomas","name":"2"}
-    warning: line 5 is skipped: it repeats the header
+    line 5 repeats the header: --tidy skips such rows, and --verbatim imports them
     "3" {"id":"3","name":"Bo"}
     --
     "a" {"id":"a","name":"Mira"}
@@ -303,7 +308,7 @@ fn cell_that_lacks_its_quotes_is_named() {
     "1" {"id":"1","price":"$1","note":"200.50"}
     --
     warning: line 2 ends with an extra separator, as it would if a cell lacked its quotes, and is taken as a record
-    "1" {"id":"1","name":"Holm","note":"Mira"}
+    "1" {"id":"1","name":"Holm","note":" Mira"}
     --
     "1" {"id":"1","price":"12","note":"a"}
     line 3 has 4 cells, and the header names 3: if "7,25" is one cell, put it in quotes. If not, end the header and each row with the same separators
@@ -375,7 +380,7 @@ fn stray_quotes_swallow_no_rows_silently() {
 fn rows_that_are_no_records_are_named() {
     let files = ["|id|n|\n|:--|--:|\n|1|2|\n", "id,n\n1,2\n1.2E+15,3\nSource: the 2030 census,\n"];
     insta::assert_snapshot!(tables(&files, &by_id()), @r#"
-    warning: line 2 is skipped: it underlines the header
+    line 2 underlines the header: --tidy skips such rows, and --verbatim imports them
     "1" {"id":"1","n":"2"}
     --
     "1" {"id":"1","n":"2"}
