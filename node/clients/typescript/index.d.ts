@@ -39,7 +39,7 @@ export interface Quorum {
   r?: Level;
   /** To a write. */
   w?: Level;
-  /** If false, fallback nodes do not count. */
+  /** If true, fallback nodes count too. */
   sloppy?: boolean;
 }
 

@@ -64,7 +64,7 @@ class Store:
         """Returns a bucket. Buckets need not be created.
 
         `r` and `w` say how many replicas must respond to its reads and writes: a number, or a level
-        such as `"one"` or `"all"`. With `sloppy=False`, fallback nodes do not count.
+        such as `"one"` or `"all"`. With `sloppy=True`, fallback nodes count too.
         """
         _arguments.name("bucket", name)
         return Bucket(self._nodes, name, self._timeout_s, _query(r=r, w=w, sloppy=sloppy))
