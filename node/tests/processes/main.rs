@@ -281,7 +281,7 @@ fn a_node_without_a_secret_listens_only_on_loopback() {
         ("127.0.0.1", "192.0.2.1", "security: {access: none}"),
     ] {
         let config = format!(
-            "cluster: c\nnode: n\nhttp: {http}:8001\nrpc: {rpc}:7001\nfounders: [n]\n\
+            "cluster: c\nnode: n1\nhttp: {http}:8001\nrpc: {rpc}:7001\nfounders: [n1]\n\
              seeds: ['{rpc}:7001']\nreplication: {{n: 1}}\n{more}"
         );
         std::fs::write(folder.path().join("n.yml"), config).unwrap();
