@@ -224,7 +224,7 @@ impl Report {
         }
     }
 
-    fn findings_in_words(&self) -> String {
+    pub(crate) fn findings_in_words(&self) -> String {
         Vec::from_iter(self.findings.iter().map(Finding::to_string)).join("\n\n")
     }
 

@@ -187,8 +187,14 @@ impl Subject for Sim {
 /// as they are.
 #[cfg(madsim)]
 fn masked_report(report: Report) -> Report {
-    let kept = ["check", "digest", "inputs", "invariant", "real", "steps"];
-    crate::secrets::masked_data(report, &kept)
+    let kept = ["check", "digest", "inputs", "invariant", "real", "steps", "violated"];
+    let is_from_findings = report.explanation == report.findings_in_words();
+    let mut masked = crate::secrets::masked_data(report, &kept);
+    if is_from_findings {
+        // It has the names of the checks too.
+        masked.explanation = masked.findings_in_words();
+    }
+    masked
 }
 
 #[cfg(not(madsim))]
