@@ -95,7 +95,11 @@ impl Subject for Sim {
 
     fn story(&self, plan: &Script) -> Story {
         #[cfg(madsim)]
-        return crate::secrets::masked_data(explain::story::story(self, plan), &["digest", "real"]);
+        {
+            let mut story = explain::story::story(self, plan);
+            story.report = masked_report(story.report);
+            crate::secrets::masked_data(story, &["digest", "real", "report"])
+        }
         #[cfg(not(madsim))]
         Story::new(plan, wrong_build(plan, Keeping::Trace), Vec::new())
     }
