@@ -68,7 +68,11 @@ pub async fn accept_loss(dir: &Path, cluster: &str) -> Result<Salvaged, OpenErro
     let unflushed = state.flushed_through + 1;
     let first = left.keys().next().map_or(unflushed, |oldest| unflushed.min(*oldest));
     let newest = left.keys().next_back().copied().unwrap_or(0);
-    let last = newest.max(state.flushed_through).max(last_batch::read(dir, id).await?);
+    let acked_through = match last_batch::read(dir, id).await {
+        Err(OpenError::Damaged { .. }) => 0,
+        read => read?,
+    };
+    let last = newest.max(state.flushed_through).max(acked_through);
     let mut salvaged = Salvaged::default();
     let mut batches = Vec::new();
     for number in first..=last {

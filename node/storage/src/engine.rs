@@ -15,7 +15,7 @@ use super::commits::log_writer::LogWriter;
 use super::disk_watch::presence::Guard;
 use super::error::{ClaimError, OpenError, ReadError, RenewError, ReserveError, WriteError};
 use super::hints::{Hint, HintStats};
-use super::identity::{EpochBlock, Identity, IdentityFile};
+use super::identity::{EpochBlock, Identity, IdentityFile, Past};
 use super::local_copy::LocalCopy;
 use super::log::append::{Device, Disk};
 use super::opening::{self, Files, Opened};
@@ -127,8 +127,8 @@ impl Engine {
         files.make_private(dir).await;
         let identity_file = IdentityFile::open(dir, cluster, files.any()).await?;
         let id = identity_file.folder_id();
-        let is_restored = identity_file.is_restored();
-        let opened = opening::open(device, dir, (id, is_restored), options, &files).await?;
+        let past = identity_file.past();
+        let opened = opening::open(device, dir, (id, past), options, &files).await?;
         let Opened { shared, log, last_batch, store, cache, lost } = opened;
 
         let recovery = Recovery::load(dir, shared.hints.now_ms()).await?;
@@ -139,7 +139,7 @@ impl Engine {
         if let Some((before, damage)) = &lost {
             salvage(&engine.shared, before, damage).await;
         }
-        if is_restored {
+        if past == Past::Restored {
             if options.unverified_at_birth {
                 engine.note_evidence(Evidence::Snapshot);
                 engine.save_directory().await.map_err(OpenError::disk("write", dir))?;

@@ -81,6 +81,17 @@ pub struct EpochBlock {
     pub through: u64,
 }
 
+/// What the identity says about the other files of its folder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Past {
+    /// Nothing: the first start may not have written them all.
+    Unknown,
+    /// A member has claimed the folder, so a start has written them all.
+    Served,
+    /// They are those of a snapshot.
+    Restored,
+}
+
 /// The identity file of an open folder.
 #[derive(Debug)]
 pub(super) struct IdentityFile {
@@ -158,9 +169,9 @@ impl IdentityFile {
         Ok(Self { folder: folder.to_path_buf(), record, restored })
     }
 
-    /// True if the folder is a restored snapshot, until [`forget_restored`](Self::forget_restored).
-    pub(super) fn is_restored(&self) -> bool {
-        self.restored
+    /// The folder's past. A snapshot is restored until [`forget_restored`](Self::forget_restored).
+    pub(super) fn past(&self) -> Past {
+        if self.restored { Past::Restored } else { self.record.past() }
     }
 
     /// Removes the marker: all that follows from the restore is durable. If it stays, the next
@@ -352,6 +363,17 @@ pub(super) async fn look_at_marker(folder: &Path) -> Result<Option<Seen>, OpenEr
     look_at(&folder.join(MARKER)).await
 }
 
+/// The past of `folder`, as a start would see it. A file that cannot be read says nothing.
+pub(super) async fn look_at_past(folder: &Path) -> Past {
+    if let Ok(Some(_)) = read(&folder.join(MARKER)).await {
+        return Past::Restored;
+    }
+    match read(&folder.join(FILE)).await {
+        Ok(Some(record)) => record.past(),
+        Ok(None) | Err(_) => Past::Unknown,
+    }
+}
+
 async fn look_at(path: &Path) -> Result<Option<Seen>, OpenError> {
     Ok(read(path).await?.map(|record| Seen {
         identity: Identity { node: record.node, generation: record.generation },
@@ -392,6 +414,10 @@ fn not_ours(error: &io::Error) -> bool {
 }
 
 impl Record {
+    fn past(&self) -> Past {
+        if self.member.is_empty() { Past::Unknown } else { Past::Served }
+    }
+
     /// The record with another node id, drawn from the random numbers called `purpose`.
     fn renewed(mut self, purpose: &'static str) -> Self {
         let old = self.node;

@@ -8,24 +8,34 @@
 //! ```
 //!
 //! The number is a lower bound, so every earlier content of the file is true too. That is why it is
-//! synced only when the log closes, and why a missing or torn file counts as 0. After a power loss
-//! it may lack the last seconds. Empty batches are left out, since a replay reuses their numbers.
+//! synced only when the log closes. After a power loss it may lack the last seconds, but it is not
+//! torn: it lies in one sector. Empty batches are left out, since a replay reuses their numbers.
+//!
+//! The file can be lost together with the log. So the manifest says that it exists, and from then
+//! on a missing or invalid file is damage. Before that, it counts as 0.
 
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
 
 use super::error::OpenError;
+use super::identity::Past;
 use super::log::format::u64_at;
-use super::small::Kind;
+use super::log::replay::Replayed;
+use super::log::segment_path;
+use super::manifest::edit::State;
+use super::small::{HEADER_BYTES, Kind};
 use starling_domain::causality::NodeId;
-use starling_runtime::fs::{File, OpenMode};
+use starling_runtime::fs::{self, File, OpenMode};
+use starling_runtime::mutant;
 
-const FILE: &str = "last-batch";
+pub(super) const FILE: &str = "last-batch";
 const FIELDS_BYTES: usize = 16;
 const KIND: Kind = Kind {
     magic: b"\xffSTARLBA",
     version: 1,
-    bytes_max: 64,
+    bytes_max: HEADER_BYTES + FIELDS_BYTES,
     foreign: "it is not the number of a batch",
 };
 
@@ -33,53 +43,104 @@ const KIND: Kind = Kind {
 #[derive(Debug)]
 pub(super) struct LastBatch {
     file: File,
+    dir: PathBuf,
     folder_id: NodeId,
+    batch: u64,
 }
 
 impl LastBatch {
-    /// Opens the file in `dir`, or creates it. `known` is what [`read`] has found.
-    pub(super) async fn open(dir: &Path, folder_id: NodeId, known: u64) -> Result<Self, OpenError> {
+    /// Opens the file in `dir` or creates it, and writes `batch` to it. The caller syncs `dir`.
+    pub(super) async fn open(dir: &Path, folder_id: NodeId, batch: u64) -> io::Result<Self> {
         let path = dir.join(FILE);
-        let opened = match File::open(&path, OpenMode::ReadWrite).await {
+        let file = match File::open(&path, OpenMode::ReadWrite).await {
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                File::open(&path, OpenMode::CreateNew).await
+                File::open(&path, OpenMode::CreateNew).await?
             }
-            opened => opened,
+            opened => opened?,
         };
-        let file = opened.map_err(OpenError::disk("open", &path))?;
-        let last_batch = Self { file, folder_id };
         // This takes the file's space, so later writes need none.
-        let written = last_batch.file.write_all_at_and_sync(0, last_batch.encode(known)).await;
-        written.map_err(OpenError::disk("write", &path))?;
-        Ok(last_batch)
+        file.write_all_at_and_sync(0, encode(folder_id, batch)).await?;
+        Ok(Self { file, dir: dir.to_owned(), folder_id, batch })
     }
 
-    /// Notes that `batch` is durable. After a failure the file has a lower bound, or none.
-    pub(super) fn note(&self, batch: u64) {
-        if let Err(error) = self.file.overwrite_cached(0, &self.encode(batch)) {
+    /// Notes that `batch` is durable. After a failure the file has a lower bound.
+    pub(super) async fn note(&mut self, batch: u64) {
+        self.batch = batch;
+        if let Err(error) = self.write().await {
             tracing::debug!(%error, "cannot note the last batch");
         }
     }
 
     /// Makes the last note durable.
-    pub(super) async fn close(self) -> io::Result<()> {
+    pub(super) async fn close(mut self) -> io::Result<()> {
+        self.write().await?;
         self.file.sync_data().await
     }
 
-    fn encode(&self, batch: u64) -> bytes::Bytes {
-        KIND.whole([self.folder_id.0.to_be_bytes(), batch.to_be_bytes()].as_flattened())
+    async fn write(&mut self) -> io::Result<()> {
+        let bytes = encode(self.folder_id, self.batch);
+        self.file.overwrite_cached(0, &bytes)?;
+        match fs::sample_cached(&self.dir.join(FILE), &[0], bytes.len()) {
+            Ok(found) if found.excerpts[0] == bytes => return Ok(()),
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            Ok(_) | Err(_) => {}
+        }
+        // Another program has removed or replaced the file, and the next start needs it.
+        *self = Self::open(&self.dir, self.folder_id, self.batch).await?;
+        fs::sync_dir(&self.dir).await
     }
 }
 
-/// The batch that the log in `dir` must reach; 0 if the file says nothing about this folder.
-pub(super) async fn read(dir: &Path, folder_id: NodeId) -> Result<u64, OpenError> {
-    let fields = match KIND.read(&dir.join(FILE)).await {
-        Ok(Some((_, fields))) => fields,
-        Ok(None) | Err(OpenError::Damaged { .. }) => return Ok(0),
-        Err(error) => return Err(error),
-    };
-    if fields.len() != FIELDS_BYTES || u64_at(&fields, 0) != folder_id.0 {
+/// Checks that the log in `dir` has each batch that was acked, and returns the last of them.
+///
+/// # Errors
+/// [`OpenError::Damaged`]: it has not, or that is unknown.
+pub(super) async fn check(
+    dir: &Path,
+    folder_id: NodeId,
+    past: Past,
+    manifest: Option<&State>,
+    log: &Replayed,
+) -> Result<u64, OpenError> {
+    // A snapshot has no such file, but may have been copied into the folder that it is of.
+    if past == Past::Restored {
         return Ok(0);
     }
+    let must_exist = match manifest {
+        Some(state) => state.has_last_batch,
+        // The manifest is lost too, unless the first start never came so far.
+        None => past == Past::Served,
+    };
+    let is_needed = must_exist && !mutant("lost-last-batch-is-not-noticed");
+    let acked_through = match read(dir, folder_id).await {
+        Err(OpenError::Damaged { .. }) if !is_needed => 0,
+        read => read?,
+    };
+    log.check_reaches(dir, acked_through)?;
+    // Each start creates a segment before it writes the manifest.
+    if manifest.is_some() && !log.has_files() {
+        return Err(OpenError::damaged(&segment_path(dir, 1), 0, "all segments are missing"));
+    }
+    Ok(acked_through)
+}
+
+/// The batch that the file in `dir` names.
+///
+/// # Errors
+/// [`OpenError::Damaged`]: it is missing, invalid, or of another folder.
+pub(super) async fn read(dir: &Path, folder_id: NodeId) -> Result<u64, OpenError> {
+    let path = dir.join(FILE);
+    let Some((_, fields)) = KIND.read(&path).await? else {
+        let what = "it is missing, so the log may have lost its end too";
+        return Err(OpenError::damaged(&path, 0, what));
+    };
+    if fields.len() != FIELDS_BYTES || u64_at(&fields, 0) != folder_id.0 {
+        return Err(OpenError::damaged(&path, 0, "it belongs to another folder"));
+    }
     Ok(u64_at(&fields, 8))
+}
+
+/// The bytes of the file.
+pub(super) fn encode(folder_id: NodeId, batch: u64) -> Bytes {
+    KIND.whole([folder_id.0.to_be_bytes(), batch.to_be_bytes()].as_flattened())
 }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use super::Options;
 use super::error::OpenError;
 use super::hints::Hints;
+use super::identity::Past;
 use super::last_batch::{self, LastBatch};
 use super::log::append::{Device, Log, Start};
 use super::log::record::Record;
@@ -101,15 +102,14 @@ pub(super) struct Opened<D> {
     pub(super) lost: Option<(UnverifiedRanges, Vec<Damage>)>,
 }
 
-/// Opens the folder `dir`, whose id is `id`. `is_restored`: it is a snapshot that was restored. All
-/// that is found is durable when this returns.
+/// Opens the folder `dir`, whose id is `id`. All that is found is durable when this returns.
 ///
 /// # Errors
 /// [`OpenError`]: nothing that was durable has changed.
 pub(super) async fn open<D: Device + Clone>(
     device: D,
     dir: &Path,
-    (id, is_restored): (NodeId, bool),
+    (id, past): (NodeId, Past),
     options: Options,
     files: &Files,
 ) -> Result<Opened<D>, OpenError> {
@@ -147,6 +147,7 @@ pub(super) async fn open<D: Device + Clone>(
         loss.save_in(dir).await.map_err(OpenError::disk("write", &dir.join(loss_mark::FILE)))?;
     }
     let lost = (!damage.is_empty()).then(|| (known.unverified_ranges.clone(), damage));
+    let is_restored = past == Past::Restored;
     if options.unverified_at_birth && (found.state.is_none() || is_restored) {
         event::FolderUnverified { is_restored }.note();
         unverified_ranges.add(TokenRange::ALL);
@@ -160,11 +161,11 @@ pub(super) async fn open<D: Device + Clone>(
     let mut apply = |batch, record| replaying.apply(batch, record);
     let from = (known.log_start, known.flushed_through);
     let replayed = replay(dir, id, &files.segments, from, &mut apply).await?;
-    // A snapshot has no such file, but may have been copied into the folder that it is of.
-    let acked_through = if is_restored { 0 } else { last_batch::read(dir, id).await? };
-    replayed.check_reaches(dir, acked_through)?;
-    // The new segment makes its name durable.
-    let last_batch = LastBatch::open(dir, id, acked_through).await?;
+    let acked_through = last_batch::check(dir, id, past, found.state.as_ref(), &replayed).await?;
+    // The new segment makes its name durable, and then the manifest says that it exists.
+    let last_batch = LastBatch::open(dir, id, acked_through).await;
+    let last_batch = last_batch.map_err(OpenError::disk("write", &dir.join(last_batch::FILE)))?;
+    changes.push(Change::HasLastBatch);
     let (log, segments, void) = continue_log(device.clone(), &place, &options, replayed).await?;
     let manifest = write_manifest(device, &place, found, files, &changes).await?;
     for path in void.iter().chain(&unlisted(dir, files, manifest.state())) {

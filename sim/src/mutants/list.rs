@@ -588,6 +588,7 @@ pub(super) const LOAD: &[Bug] = &[
     ("rewrites-take-the-working-space", "promises and renewals take the room of compaction"),
     ("lost-end-of-log-is-not-noticed", "a node starts on a log that lacks its last acked batches"),
     ("sole-copy-hides-its-loss", "with N=1, the keys of a lost block count as never written"),
+    ("lost-last-batch-is-not-noticed", "a node starts without the evidence of where its log ends"),
     ("lost-log-takes-writes", "a node goes on to ack writes after its log was removed"),
     ("lagging-proposer-keeps-its-keys", "a proxy ignores a proposer's slow links to its replicas"),
     ("coordinator-is-blamed-for-a-replica", "a wait for all replicas marks a coordinator as slow"),

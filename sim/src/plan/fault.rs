@@ -191,6 +191,8 @@ impl Damage {
 pub enum Kept {
     /// A segment of the log.
     Log,
+    /// The newest segment of the log, and the file `last-batch` with it.
+    EndOfLog,
     /// The manifest.
     Manifest,
     /// The node's identity.
@@ -201,7 +203,7 @@ impl Kept {
     /// The beginning of its file's name.
     pub const fn name(self) -> &'static str {
         match self {
-            Kept::Log => "log-",
+            Kept::Log | Kept::EndOfLog => "log-",
             Kept::Manifest => "manifest-",
             Kept::Identity => "identity",
         }
@@ -210,6 +212,7 @@ impl Kept {
     const fn words(self) -> &'static str {
         match self {
             Kept::Log => "a segment of the log",
+            Kept::EndOfLog => "the newest segment of the log, like the file `last-batch`,",
             Kept::Manifest => "the manifest",
             Kept::Identity => "the identity file",
         }

@@ -153,7 +153,7 @@ async fn write<D: Device>(
             if let Some(last_batch) = last_batch
                 && batch.records > 0
             {
-                last_batch.note(batch.number);
+                last_batch.note(batch.number).await;
             }
             if event::ARE_READ {
                 crate::witness::trust(event::Promise::BATCH, &log.path());

@@ -12,7 +12,7 @@ use crate::log::record::Record;
 use crate::log::replay::{Replayed, replay};
 use crate::log::segment_path;
 use crate::log::walk::{Walked, walk};
-use crate::manifest::edit::State;
+use crate::manifest::read::Found;
 use crate::opening::Files;
 use crate::verified::ranges::TokenRange;
 use starling_domain::causality::NodeId;
@@ -31,17 +31,17 @@ pub(crate) async fn folder_id(dir: &Path, files: &Files) -> Option<NodeId> {
     None
 }
 
-/// Checks the log. `state` is that of the manifest; `None` if it cannot be read. Then it is unknown
-/// where the log starts.
+/// Checks the log. `manifest` is `None` if that cannot be read. Then it is unknown where the log
+/// starts.
 pub(super) async fn check(
     dir: &Path,
     id: NodeId,
     files: &Files,
-    state: Option<&State>,
+    manifest: Option<&Found>,
     report: &mut Report,
 ) {
-    let replayed = match state {
-        Some(state) => Some(replayed(dir, id, files, state, report).await),
+    let replayed = match manifest {
+        Some(found) => Some(replayed(dir, id, files, found, report).await),
         None => None,
     };
     let refused = report.findings.len();
@@ -60,6 +60,7 @@ pub(super) async fn check(
             Err(_) => {}
         }
     }
+    let state = manifest.and_then(|found| found.state.as_ref());
     match replayed.flatten() {
         Some(replayed) => note_leftovers(&replayed, &segments, report),
         None => list_damage(&segments, state.map_or(0, |state| state.log_start), report),
@@ -77,9 +78,10 @@ async fn replayed(
     dir: &Path,
     id: NodeId,
     files: &Files,
-    state: &State,
+    manifest: &Found,
     report: &mut Report,
 ) -> Option<Replayed> {
+    let state = manifest.state.clone().unwrap_or_default();
     let mut hints = Hints::default();
     let mut unflushed = 0;
     let mut apply = |batch: u64, record: Record| match record {
@@ -92,12 +94,10 @@ async fn replayed(
         }
     };
     let from = (state.log_start, state.flushed_through);
-    let is_restored = matches!(identity::look_at_marker(dir).await, Ok(Some(_)));
+    let past = identity::look_at_past(dir).await;
     let replayed = async {
         let replayed = replay(dir, id, &files.segments, from, &mut apply).await?;
-        if !is_restored {
-            replayed.check_reaches(dir, last_batch::read(dir, id).await?)?;
-        }
+        last_batch::check(dir, id, past, manifest.state.as_ref(), &replayed).await?;
         Ok(replayed)
     };
     let replayed = replayed.await;

@@ -28,6 +28,7 @@ use super::error::OpenError;
 use super::hints::HintStats;
 use super::identity::{self, Identity, Seen};
 use super::manifest::edit::State;
+use super::manifest::read::Found;
 use super::manifest::{manifest_path, read as manifest};
 use super::opening::Files;
 use super::ring_file;
@@ -205,12 +206,12 @@ pub async fn check(dir: &Path) -> Result<Report, OpenError> {
 
     let id = folder_id(dir, &files, &mut report).await;
     if let Some(id) = id {
-        let state = manifest_of(dir, id, &files, &mut report).await;
-        if let Some(state) = &state {
+        let found = manifest_of(dir, id, &files, &mut report).await;
+        if let Some(state) = found.as_ref().and_then(|found| found.state.as_ref()) {
             tables::check(dir, id, state, &mut report).await;
             unlisted(dir, &files, state, &mut report);
         }
-        log::check(dir, id, &files, state.as_ref(), &mut report).await;
+        log::check(dir, id, &files, found.as_ref(), &mut report).await;
     }
     if !had_lock && has_lock(dir).await? {
         // A node started during the check, so the findings may be its unfinished changes.
@@ -268,7 +269,7 @@ async fn folder_id(dir: &Path, files: &Files, report: &mut Report) -> Option<Nod
 }
 
 /// Reads the manifest; `None` if it cannot be read. Then tables and log are partly unknown.
-async fn manifest_of(dir: &Path, id: NodeId, files: &Files, report: &mut Report) -> Option<State> {
+async fn manifest_of(dir: &Path, id: NodeId, files: &Files, report: &mut Report) -> Option<Found> {
     let found = match manifest::find(dir, id, &files.manifests).await {
         Ok(found) => found,
         Err(error) => {
@@ -297,9 +298,10 @@ async fn manifest_of(dir: &Path, id: NodeId, files: &Files, report: &mut Report)
         )),
         Err(error) => report.refuse(&error, Some(TokenRange::ALL)),
     }
-    let state = found.state.unwrap_or_default();
-    report.unverified_ranges = state.unverified_ranges.ranges().to_vec();
-    Some(state)
+    if let Some(state) = &found.state {
+        report.unverified_ranges = state.unverified_ranges.ranges().to_vec();
+    }
+    Some(found)
 }
 
 /// Notes tables that the manifest does not name.

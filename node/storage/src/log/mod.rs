@@ -85,7 +85,7 @@
 //! a torn write there cannot come back either.
 //!
 //! **The log must reach its last acked batch.** The file `last-batch` names that batch, so a log
-//! whose end is cut off, rotten or missing is damaged.
+//! whose end is cut off, rotten or missing is damaged. So is a log that has lost that file.
 //!
 //! What it cannot tell: a power loss may set that file back by some seconds. Damage to the batches
 //! of that time, with no valid batch behind it, looks like a torn write and is cut. An orderly

@@ -114,6 +114,11 @@ pub(crate) async fn replay(
 }
 
 impl Replayed {
+    /// True if the folder has the file of any segment.
+    pub(crate) const fn has_files(&self) -> bool {
+        self.next_segment > 1
+    }
+
     /// Checks that the log in `folder` has every batch through `last_batch`, which was acked.
     ///
     /// # Errors

@@ -47,8 +47,10 @@ pub(crate) enum Change {
     Add(TableMeta),
     /// Removes a table. Its file may be deleted after the edit.
     Remove(u64),
-    /// Table numbers below this are never used again.
+    /// Table numbers below this, which is at least 1, are never used again.
     NextTable(u64),
+    /// The file `last-batch` exists. The file and its name are durable.
+    HasLastBatch,
     /// The log starts at segment `start` (0: at its first one). Puts of batches through
     /// `flushed_through` are in tables.
     Log { start: u64, flushed_through: u64 },
@@ -67,6 +69,7 @@ pub(crate) struct State {
     pub(crate) log_start: u64,
     pub(crate) flushed_through: u64,
     pub(crate) unverified_ranges: UnverifiedRanges,
+    pub(crate) has_last_batch: bool,
 }
 
 impl State {
@@ -93,6 +96,7 @@ impl State {
                 }
             }
             Change::NextTable(next) => self.next_table = self.next_table.max(*next),
+            Change::HasLastBatch => self.has_last_batch = true,
             Change::Log { start, flushed_through } => {
                 if *start < self.log_start || *flushed_through < self.flushed_through {
                     return invalid("log that starts earlier than before");
@@ -129,7 +133,14 @@ impl State {
     pub(crate) fn changes(&self) -> Vec<Change> {
         let start = self.log_start;
         let flushed_through = self.flushed_through;
-        let head = [Change::NextTable(self.next_table), Change::Log { start, flushed_through }];
+        let mut head = Vec::new();
+        if self.next_table > 0 {
+            head.push(Change::NextTable(self.next_table));
+        }
+        head.push(Change::Log { start, flushed_through });
+        if self.has_last_batch {
+            head.push(Change::HasLastBatch);
+        }
         let tables = self.tables.values().cloned().map(Change::Add);
         let unverified = self.unverified_ranges.ranges().iter().copied().map(Change::Unverified);
         head.into_iter().chain(tables).chain(unverified).collect()
@@ -158,6 +169,7 @@ impl Change {
                 out.put_u8(NEXT_TABLE);
                 out.put_varint(*next);
             }
+            Self::HasLastBatch => Self::NextTable(0).encode(out),
             Self::Log { start, flushed_through } => {
                 out.put_u8(LOG);
                 out.put_varint(*start);
@@ -184,7 +196,10 @@ impl Change {
                 batches: (counter(from, "batch")?, counter(from, "batch")?),
             }),
             REMOVE => Self::Remove(counter(from, "table number")?),
-            NEXT_TABLE => Self::NextTable(counter(from, "table number")?),
+            NEXT_TABLE => match counter(from, "table number")? {
+                0 => Self::HasLastBatch,
+                next => Self::NextTable(next),
+            },
             LOG => Self::Log {
                 start: counter(from, "segment")?,
                 flushed_through: counter(from, "batch")?,

@@ -38,12 +38,16 @@
 //! | 1 add | see below | this table counts from here on |
 //! | 2 remove | number | this table no longer counts |
 //! | 3 next table | number | lower table numbers are never used again |
+//! | 3 has last batch | 0 | the file [`last-batch`](super::last_batch) exists |
 //! | 4 log | segment, batch | start of the log (0: any); last batch whose puts are in tables |
 //! | 5 unverified | range | these tokens are unverified |
 //! | 6 verified | range | these tokens are verified again |
 //!
 //! The fields of a table: number, level (1 byte), first key, last key, bytes, entries, first batch,
 //! last batch.
+//!
+//! "Has last batch" shares its kind, so that a node can be rolled back. A release without that file
+//! reads it as a change without effect, and leaves it out of the next manifest.
 //!
 //! # Rules
 //!

@@ -378,7 +378,8 @@ fn change() -> impl Strategy<Value = Change> {
     prop_oneof![
         (0..1u64 << 40, 0..7u8).prop_map(|(id, level)| Change::Add(table(id, level))),
         (0..1u64 << 62).prop_map(Change::Remove),
-        (0..1u64 << 62).prop_map(Change::NextTable),
+        (1..1u64 << 62).prop_map(Change::NextTable),
+        Just(Change::HasLastBatch),
         (0..1u64 << 62, 0..1u64 << 62)
             .prop_map(|(start, flushed_through)| Change::Log { start, flushed_through }),
         any::<(u64, u64)>().prop_map(|(a, b)| Change::Unverified(range(a.min(b), a.max(b)))),

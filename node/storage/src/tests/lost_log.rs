@@ -14,6 +14,7 @@ const NEWEST: &str = "log-0000000002.log";
 async fn killed() -> Image {
     let dir = temp_dir();
     let engine = open(dir.path(), plain()).await;
+    engine.claim("n1").await.unwrap();
     for n in 0..3 {
         put(&engine, n, "value").await;
     }
@@ -47,7 +48,7 @@ fn flip_in_batch(files: &mut Image, name: &str, place: usize) {
 #[test]
 fn each_loss_is_refused_until_it_is_accepted_and_the_rest_is_kept() {
     type Harm = fn(&mut Image);
-    let cases: [(&str, Harm, &[u64]); 8] = [
+    let cases: [(&str, Harm, &[u64]); 11] = [
         ("a cut between batches", |files| cut_newest(files, 1, 0), &[0, 1, 2, 3]),
         ("a cut in the last batch", |files| cut_newest(files, 2, 50), &[0, 1, 2, 3, 4]),
         ("rot in the last batch", |files| flip_in_batch(files, NEWEST, 2), &[0, 1, 2, 3, 4]),
@@ -55,6 +56,13 @@ fn each_loss_is_refused_until_it_is_accepted_and_the_rest_is_kept() {
         ("no newest segment", |files| drop(files.remove(NEWEST)), &[0, 1, 2]),
         ("no older segment", |files| drop(files.remove(OLDER)), &[3, 4, 5]),
         ("no log", |files| files.retain(|name, _| !name.starts_with("log-")), &[]),
+        ("only the identity", |files| files.retain(|name, _| name == "identity"), &[]),
+        ("no last batch", |files| drop(files.remove("last-batch")), &[0, 1, 2, 3, 4, 5]),
+        (
+            "a rotten last batch",
+            |files| files.get_mut("last-batch").unwrap()[20] ^= 1,
+            &[0, 1, 2, 3, 4, 5],
+        ),
         ("junk", |files| files.get_mut("identity").unwrap().fill(1), &[0, 1, 2, 3, 4, 5]),
     ];
     run(async {
@@ -72,7 +80,10 @@ fn each_loss_is_refused_until_it_is_accepted_and_the_rest_is_kept() {
 
             let Salvaged { records, lost_batches } =
                 accept_loss(dir.path(), CLUSTER).await.unwrap();
-            assert_eq!((records, lost_batches > 0), (left.len() as u64, left.len() < 6), "{name}");
+            assert_eq!(records, left.len() as u64, "{name}");
+            if files.contains_key("last-batch") {
+                assert_eq!(lost_batches > 0, left.len() < 6, "{name}");
+            }
             // As after a crash of the command.
             assert_eq!(accept_loss(dir.path(), CLUSTER).await.unwrap().records, records);
             assert_eq!(
@@ -93,12 +104,45 @@ fn each_loss_is_refused_until_it_is_accepted_and_the_rest_is_kept() {
 }
 
 #[test]
-fn a_torn_note_of_the_last_batch_loses_nothing() {
+fn whichever_files_are_lost_a_start_has_all_keys_or_is_refused() {
     run(async {
-        let mut files = killed().await;
-        files.get_mut("last-batch").unwrap()[20] ^= 1;
-        let dir = folder(&files).await;
-        assert_eq!(contents(&open(dir.path(), plain()).await).await.len(), 6);
+        let whole = killed().await;
+        let names = [OLDER, NEWEST, "last-batch", "manifest-0000000002.log"];
+        for lost in 0..1 << names.len() {
+            let mut files = whole.clone();
+            for (bit, name) in names.iter().enumerate() {
+                if lost >> bit & 1 == 1 {
+                    files.remove(*name).unwrap();
+                }
+            }
+            let dir = folder(&files).await;
+            let verdict = fsck::check(dir.path()).await.unwrap().verdict();
+            let opened = Engine::open(dir.path(), CLUSTER, plain()).await;
+            if verdict == Verdict::Healthy {
+                assert_eq!(contents(&opened.unwrap()).await.len(), 6, "{lost:04b}");
+            } else {
+                damage(opened);
+            }
+        }
+    });
+}
+
+#[test]
+fn a_running_engine_writes_a_lost_last_batch_again() {
+    run(async {
+        for is_killed in [false, true] {
+            let dir = temp_dir();
+            let engine = open(dir.path(), plain()).await;
+            put(&engine, 1, "before").await;
+            fs::remove_file(&dir.path().join("last-batch")).await.unwrap();
+            if is_killed {
+                put(&engine, 1, "after").await;
+            } else {
+                engine.close().await.unwrap();
+            }
+            let copy = folder(&image(dir.path()).await).await;
+            assert_eq!(contents(&open(copy.path(), plain()).await).await.len(), 1);
+        }
     });
 }
 

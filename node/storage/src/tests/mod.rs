@@ -24,7 +24,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use tempfile::TempDir;
 
-use super::{Engine, OpenError, Options};
+use super::log::format::u64_at;
+use super::{Engine, OpenError, Options, last_batch};
 use starling_domain::causality::{Actor, CausalContext, Dot, NodeId};
 use starling_domain::key::Key;
 use starling_domain::object::{Content, Object, Sibling};
@@ -117,15 +118,15 @@ async fn settle(engine: &Engine) {
     }
 }
 
-/// The bytes of every file of a folder, by name, as a power loss may leave them: all is synced but
-/// the file `last-batch`.
+/// The bytes of every file of a folder, by name, as a power loss may leave them: all is synced, but
+/// the file `last-batch` is set back to 0.
 type Image = BTreeMap<String, Vec<u8>>;
 
 async fn image(dir: &Path) -> Image {
     'again: loop {
         let mut files = Image::new();
         let entries = fs::read_dir(dir).await.unwrap().into_iter();
-        for entry in entries.filter(|entry| !entry.is_dir && entry.name != "last-batch") {
+        for entry in entries.filter(|entry| !entry.is_dir) {
             let file = match File::open(&dir.join(&entry.name), OpenMode::Read).await {
                 Ok(file) => file,
                 // The engine removes obsolete files at any time.
@@ -135,7 +136,18 @@ async fn image(dir: &Path) -> Image {
             let bytes = file.read_at(0, entry.len as usize).await.unwrap();
             files.insert(entry.name, bytes.to_vec());
         }
+        if let Some(bytes) = files.get_mut(last_batch::FILE) {
+            set_back(bytes);
+        }
         return files;
+    }
+}
+
+/// Sets the bytes of a file `last-batch` to batch 0, unless a test has damaged them.
+fn set_back(bytes: &mut Vec<u8>) {
+    let folder_id = NodeId(u64_at(bytes, 16));
+    if *bytes == last_batch::encode(folder_id, u64_at(bytes, 24)) {
+        *bytes = last_batch::encode(folder_id, 0).to_vec();
     }
 }
 

@@ -242,7 +242,7 @@ pub(super) fn of_kind(rng: &mut Die, plan: &ClusterPlan, kind: &str, node: NodeN
         "copied_folder" => StoreFault::CopiedFolder { node, apart: rng.chance(60) },
         "damaged_file" => StoreFault::DamagedFile {
             node,
-            file: rng.pick(&[Kept::Log, Kept::Log, Kept::Manifest, Kept::Identity]),
+            file: rng.pick(&[Kept::Log, Kept::EndOfLog, Kept::Manifest, Kept::Identity]),
             how: rng.pick(&[Damage::Rot, Damage::Rot, Damage::Worn, Damage::Cut, Damage::Gone]),
         },
         _ => draw::kind(rng, &plan.node_numbers(), plan.zones(), kind, node).into(),

@@ -117,14 +117,23 @@ impl Faults {
     ) -> Result<(), Skipped> {
         self.take_down(place, node, Death::Kill);
         time::sleep(LOOK).await;
-        let files = self.files(node, |name| name.starts_with(file.name()));
+        let mut files = self.files(node, |name| name.starts_with(file.name()));
         let fault = u64::from(self.plan.faults[place].id);
-        let mut die = Dice::new(self.plan.seed).stream("damage", fault, 0);
+        let dice = Dice::new(self.plan.seed);
+        if file == Kept::EndOfLog {
+            files = Vec::from_iter(files.pop());
+        }
+        let mut die = dice.stream("damage", fault, 0);
         let chosen = (!files.is_empty()).then(|| &files[die.index(files.len())]);
         let is_damaged = chosen.is_some_and(|chosen| self.spoil(node, chosen, how, die));
         if is_damaged {
+            if file == Kept::EndOfLog {
+                for last_batch in self.files(node, |name| name == "last-batch") {
+                    self.spoil(node, &last_batch, how, dice.stream("damage", fault, 1));
+                }
+            }
             let end_ns = starling_world::now();
-            if file != Kept::Log || !self.knows_its_last_batch(node) {
+            if !self.must_notice(node, file) {
                 // Rot in the last write looks like a torn write.
                 self.log(Disturbance { fault: Effect::SilentLoss.on(node), start_ns: 0, end_ns });
             }
@@ -135,12 +144,21 @@ impl Faults {
         is_damaged.then_some(()).ok_or(Skipped)
     }
 
-    /// True if the file `last-batch` of `node` names its last acked batch. Only a power loss or a
-    /// disk image sets it back, and an earlier version does not write it.
-    fn knows_its_last_batch(&self, node: NodeNo) -> bool {
-        let setbacks = [Effect::PowerLoss.on(node), Effect::RolledBack.on(node)];
-        let is_set_back = self.effects_so_far().iter().any(|d| setbacks.contains(&d.fault));
-        !is_set_back && trace::count(events::EarlierVersion::NAME) == 0
+    /// True if `node` can tell each loss in `file` by its file `last-batch`. An earlier version
+    /// does not write that.
+    fn must_notice(&self, node: NodeNo, file: Kept) -> bool {
+        if trace::count(events::EarlierVersion::NAME) > 0 {
+            return false;
+        }
+        match file {
+            Kept::Log => {
+                // Only these set `last-batch` back.
+                let setbacks = [Effect::PowerLoss.on(node), Effect::RolledBack.on(node)];
+                !self.effects_so_far().iter().any(|d| setbacks.contains(&d.fault))
+            }
+            Kept::EndOfLog => true,
+            Kept::Manifest | Kept::Identity => false,
+        }
     }
 
     /// Asks for a snapshot, and cuts the power `power_after` that.
