@@ -40,7 +40,6 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
             };
             block_on(async {
                 let refuse = |error| Failure::usage(format!("{}: {error}", path.display()));
-                secrets::check_exposure(&config).map_err(refuse)?;
                 secrets::read_for(&config).await.map_err(refuse)
             })?;
             let id = id.map(|id| format!(" (id {id})")).unwrap_or_default();

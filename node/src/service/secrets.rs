@@ -18,12 +18,12 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::config::{Access, Config, Security};
+use crate::config::{Config, Security};
 use crate::cryptography::check_processor;
 use crate::domain::access::secret::{FILE_BYTES_MAX, Secret, Secrets, SecretsError};
 use crate::domain::shell;
 use crate::runtime::fs::{File, OpenMode};
-use crate::runtime::{task, time};
+use crate::runtime::{net, task, time};
 use crate::tls::validity::Validity;
 use crate::tls::{self, OwnCertificate, OwnCertificateError, Tls};
 
@@ -228,10 +228,7 @@ pub async fn read_for(config: &Config) -> Result<Option<Secrets>, SecretFileErro
     if config.has_secret() {
         return read(&config.secret_file).await.map(Some);
     }
-    // A program that embeds the node, such as the simulator, may have a network of its own.
-    if config.security.access != Access::None {
-        check_exposure(config)?;
-    }
+    check_exposure(config)?;
     if config.needs_access_tokens() || config.encrypts_clients() {
         return Err(SecretFileError::Required);
     }
@@ -244,7 +241,7 @@ pub async fn read_for(config: &Config) -> Result<Option<Secrets>, SecretFileErro
 /// [`SecretFileError::Missing`].
 pub(crate) fn check_exposure(config: &Config) -> Result<(), SecretFileError> {
     match config.exposed_address() {
-        Some(address) if !config.has_secret() => {
+        Some(address) if !config.has_secret() && !net::IS_ISOLATED => {
             Err(SecretFileError::Missing { address: address.to_owned() })
         }
         Some(_) | None => Ok(()),

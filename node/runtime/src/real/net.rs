@@ -6,6 +6,9 @@ pub use tokio::net::{TcpListener, TcpStream, ToSocketAddrs, UdpSocket};
 use std::io;
 use std::net::SocketAddr;
 
+/// False: a socket that is not on loopback may be reached by anyone.
+pub const IS_ISOLATED: bool = false;
+
 /// Resolves `host` (`name:port`, or an IP address with a port). Returns the resolver's order.
 ///
 /// # Errors

@@ -375,3 +375,19 @@ fn copy_folder(from: &Path, to: &Path) {
         }
     }
 }
+
+#[test]
+fn an_embedded_node_without_a_secret_listens_only_on_loopback() {
+    task::block_on(1, async {
+        let folder = tempfile::tempdir().unwrap();
+        let member = starling::config::Member::new("n1", "127.0.0.1:1", "127.0.0.1:2");
+        let mut config = starling::config::Config::new("test", "n1", vec![member]);
+        config.data = folder.path().join("n1");
+        config.http = ports::free().to_string();
+        config.rpc = format!("0.0.0.0:{}", ports::free().port());
+        config.security.access = starling::config::Access::None;
+        let error = Node::start(config).await.err().expect("it must not start").to_string();
+        assert!(error.contains("other machines can reach 0.0.0.0"), "{error}");
+    })
+    .unwrap();
+}

@@ -33,6 +33,9 @@ pub use listener::TcpListener;
 pub use stream::{OwnedReadHalf, OwnedWriteHalf, ReadHalf, TcpStream, WriteHalf};
 pub use udp_socket::UdpSocket;
 
+/// True: these sockets exist only within the simulation's process.
+pub const IS_ISOLATED: bool = true;
+
 /// Returns the limit of open files and sockets. Simulated machines have none.
 pub const fn descriptors_max() -> usize {
     usize::MAX
