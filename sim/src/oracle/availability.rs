@@ -7,7 +7,10 @@
 //!
 //! **Violation:** a 5xx, a 408, a 429, a broken or refused connection, a client's timeout, or a
 //! late response. Requests wait for each other, so each also gets the time of those that ran with
-//! it. ([`refusals`](refusals) checks every other 4xx.) There are no exemptions.
+//! it. ([`refusals`](refusals) checks every other 4xx.)
+//!
+//! Exemption `too-few-to-search`: A sloppy DELETE or `*` must look for all values, and the nodes
+//! that the plan lets fail may have acked one. Its batch or pipeline waits for it.
 
 pub(super) mod backlog;
 pub(super) mod crowd;
@@ -43,13 +46,26 @@ const SLOW_FOR_MS: u64 = 60_000;
 /// The most reads for one page of a listing, which passes over deleted keys.
 const LISTING_ROUNDS: u64 = 8;
 
+/// What a request is granted.
+#[derive(Clone, Copy, Debug)]
+struct Due {
+    /// The time that it may take by itself, beside its wait.
+    time_ns: u64,
+    /// True if it has its quorums, but must fail since it cannot look for all values.
+    has_too_few_to_search: bool,
+}
+
 /// Returns the number of responses whose time it checked.
 pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) -> u64 {
     let (requests, mut timed) = (requests(evidence), 0);
     for together in &requests {
-        let dues = together.iter().map(|op| due_ns(evidence, op));
-        let Some(dues) = dues.collect::<Option<Vec<u64>>>() else { continue };
-        let longest_ns = dues.into_iter().max().unwrap_or(0);
+        let dues = together.iter().map(|op| due(evidence, op));
+        let Some(dues) = dues.collect::<Option<Vec<Due>>>() else { continue };
+        if dues.iter().any(|due| due.has_too_few_to_search) {
+            found.count_many(AVAILABILITY, Some("too-few-to-search"), together.len() as u64);
+            continue;
+        }
+        let longest_ns = dues.iter().map(|due| due.time_ns).max().unwrap_or(0);
         for op in together {
             let mut report = |check, what: String| {
                 let without = evidence
@@ -108,14 +124,23 @@ pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
 
 /// The time that `op` may take by itself, beside its wait; `None`: it need not succeed.
 pub(super) fn due_ns(evidence: &Observed, op: &Operation) -> Option<u64> {
+    due(evidence, op).filter(|due| !due.has_too_few_to_search).map(|due| due.time_ns)
+}
+
+/// What `op` is granted; `None`: it is no case.
+fn due(evidence: &Observed, op: &Operation) -> Option<Due> {
     let terms = &evidence.terms;
-    let Some(mut mark) = terms.mark(op.node, op.start_ns) else { return calm_ns(evidence, op) };
-    let mut due_ms = marked_ms(evidence, op, mark)?;
+    let Some(mut mark) = terms.mark(op.node, op.start_ns) else {
+        return Some(Due { time_ns: calm_ns(evidence, op)?, has_too_few_to_search: false });
+    };
+    let mut due = marked(evidence, op, mark)?;
     while terms.ns(mark.to_ms) < op.end_ns {
         mark = terms.mark(op.node, terms.ns(mark.to_ms))?;
-        due_ms = due_ms.max(marked_ms(evidence, op, mark)?);
+        let next = marked(evidence, op, mark)?;
+        due.time_ns = due.time_ns.max(next.time_ns);
+        due.has_too_few_to_search |= next.has_too_few_to_search;
     }
-    Some(due_ms * MS).filter(|due_ns| *due_ns <= op.asked.timeout_ns)
+    Some(due).filter(|due| due.time_ns <= op.asked.timeout_ns)
 }
 
 /// The node's clock measures a wait, and may be a tenth too slow.
@@ -123,8 +148,8 @@ const fn waits_ns(op: &Operation) -> u64 {
     op.asked.waits_ns + op.asked.waits_ns / 9
 }
 
-/// The time that `mark` gives `op`; `None`: it needs one of the nodes that fail.
-fn marked_ms(evidence: &Observed, op: &Operation, mark: &Deadline) -> Option<u64> {
+/// What `mark` grants `op`; `None`: it needs one of the nodes that fail.
+fn marked(evidence: &Observed, op: &Operation, mark: &Deadline) -> Option<Due> {
     let (placement, here) = (Placement::of(evidence, op), datacenter(evidence, op.node));
     let (serving, needed) = (placement.serving(here), placement.needed(evidence, op));
     let is_remote = |sites: &[&Site]| sites.iter().any(|site| site.datacenter != here);
@@ -138,12 +163,17 @@ fn marked_ms(evidence: &Observed, op: &Operation, mark: &Deadline) -> Option<u64
         site.replicas.len().saturating_sub(lost)
     };
     // A read of one replica has two storage nodes confirm the ring.
-    let can_read = |site: &Site, quorums: &[(usize, usize)]| {
+    let is_confirmed = |site: &Site, quorums: &[(usize, usize)]| {
         let witnesses = site.owners.intersection(&placement.stayers).filter(|node| !fails(node));
-        let is_confirmed = op.asked.sloppy && !op.searches_fallbacks()
-            || quorums.iter().all(|(r, _)| *r > 1)
-            || witnesses.count() >= site.owners.len().min(2);
-        is_confirmed && healthy(site) >= site.enough(quorums)
+        quorums.iter().all(|(r, _)| *r > 1) || witnesses.count() >= site.owners.len().min(2)
+    };
+    let can_read = |site: &Site, quorums: &[(usize, usize)]| {
+        (op.asked.sloppy || is_confirmed(site, quorums)) && healthy(site) >= site.enough(quorums)
+    };
+    // A search begins with a strict read. Each fallback that fails takes one more home replica.
+    let can_search = |site: &Site, quorums: &[(usize, usize)]| {
+        let failing = site.owners.iter().filter(|node| fails(node)).count();
+        is_confirmed(site, quorums) && site.enough(quorums) + failing <= site.replicas.len()
     };
     let is_global = evidence.is_global(op);
     let own = |site: &Site| if is_global { Vec::new() } else { quorums(evidence, op, site) };
@@ -161,20 +191,20 @@ fn marked_ms(evidence: &Observed, op: &Operation, mark: &Deadline) -> Option<u64
     if op.is_read() {
         needed.iter().all(|site| can_read(site, &own(site))).then_some(())?;
         let read_ms = mark.read_ms + wan_ms(is_remote(&needed)) + wan_ms(is_remote(&serving));
-        return Some(search_ms + read_ms * if op.asked.listed { LISTING_ROUNDS } else { 1 });
+        let ms = search_ms + read_ms * if op.asked.listed { LISTING_ROUNDS } else { 1 };
+        return Some(Due { time_ns: ms * MS, has_too_few_to_search: false });
     }
 
     let mut ms = search_ms + mark.write_ms + wan_ms(is_remote(&serving)) + wan_ms(needed.len() > 1);
+    let mut has_too_few_to_search = false;
     if op.asked.reads.is_some() {
         let level = evidence.network.layout.as_ref().map_or(Level::All, |all| all.read_level);
         for site in &serving {
             let quorums = counts(&[Level::Quorum, level], site);
-            // Each fallback that fails takes one more home replica.
-            let failing = site.owners.iter().filter(|node| fails(node)).count();
-            let can_search = site.enough(&quorums) + failing <= site.replicas.len();
-            if !can_read(site, &quorums) || op.searches_fallbacks() && !can_search {
+            if !can_read(site, &quorums) {
                 return None;
             }
+            has_too_few_to_search |= op.searches_fallbacks() && !can_search(site, &quorums);
         }
         if op.searches_fallbacks() {
             ms += mark.read_ms + wan_ms(is_remote(&serving));
@@ -209,7 +239,10 @@ fn marked_ms(evidence: &Observed, op: &Operation, mark: &Deadline) -> Option<u64
         }
         needs_fallbacks |= homes < need;
     }
-    Some(ms + if needs_fallbacks { mark.fallback_ms } else { 0 })
+    if needs_fallbacks {
+        ms += mark.fallback_ms;
+    }
+    Some(Due { time_ns: ms * MS, has_too_few_to_search })
 }
 
 /// True if one of `nodes` fails in an earlier mark, so lately that others may still avoid it.

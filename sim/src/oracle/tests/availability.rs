@@ -163,6 +163,23 @@ fn a_request_is_marked_if_its_level_needs_no_failing_node() {
 }
 
 #[test]
+fn a_sloppy_replacement_may_fail_only_if_the_failing_nodes_make_a_write_quorum() {
+    for (request, down, expected) in [
+        ("del sloppy *", &[2][..], VIOLATION),
+        ("del sloppy *", &[4], VIOLATION),
+        ("del sloppy *", &[4, 6], VIOLATION),
+        ("del sloppy *", &[2, 4], "too-few-to-search"),
+        ("put 1 sloppy *", &[4, 5], "too-few-to-search"),
+        ("put 1 sloppy", &[4, 5], VIOLATION),
+        ("patch t9 sloppy *", &[4, 5], VIOLATION),
+        ("del *", &[2, 4, 5], VIOLATION),
+    ] {
+        let run = down.iter().fold(failed(request), |run, node| run.down(*node));
+        assert_eq!(run.verdict("availability"), expected, "{request} without {down:?}");
+    }
+}
+
+#[test]
 fn nothing_that_happens_in_the_run_exempts_a_marked_request() {
     failed("get r3").incident(Incident::PeerRequests(NodeNo(2)), 20_010, 20_010).is(VIOLATION);
 }
@@ -257,7 +274,9 @@ fn a_replica_that_moves_needs_both_of_its_nodes() {
 
 #[test]
 fn a_deadline_has_only_the_parts_that_its_request_needs() {
-    for (request, due_ms) in [("put 1", 30), ("put 1 *", 50), ("put 1 sloppy w3", 730)] {
+    for (request, due_ms) in
+        [("put 1", 30), ("put 1 *", 50), ("put 1 sloppy *", 70), ("put 1 sloppy w3", 730)]
+    {
         let took = |ms| run(&format!("a: {request} @0-{ms} => acked")).down(2).verdict("latency");
         assert_eq!([took(due_ms), took(due_ms + 1)], [CHECKED, VIOLATION], "{request}");
     }

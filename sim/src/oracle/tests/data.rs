@@ -214,6 +214,45 @@ fn a_sloppy_read_is_fresh_unless_a_fallback_took_part() {
 }
 
 #[test]
+fn a_sloppy_delete_removes_a_hinted_value_unless_the_hint_may_be_lost() {
+    for (delete, damaged, is_violation) in [
+        ("sloppy", None, true),
+        ("sloppy", Some(5), true),
+        ("sloppy", Some(4), false),
+        ("", None, false),
+    ] {
+        let mut run = observed(&format!(
+            "a: put 1 sloppy @100-110 => acked 2h1 \n b: del * {delete} @600-610 => acked \n \
+             z: final => 1"
+        ));
+        let kept =
+            |at, hinted| Kept { key: KeyIndex(0), node: NodeNo(at), at_ns: 105 * MS, hinted };
+        run.kept = Some(vec![kept(1, false), kept(4, true)]);
+        run.disturbances.extend(damaged.map(|at| during(200, 220, Effect::Damaged.on(node(at)))));
+        let found = verdict(&run, "resurrection");
+        assert_eq!(found == "violation", is_violation, "{delete}, {damaged:?}: {found}");
+    }
+}
+
+#[test]
+fn damage_of_the_only_copy_exempts_no_read_before_the_loss_is_accepted() {
+    for (what, accepted_ms, expected) in [
+        (Effect::Damaged, 5_000, "violation"),
+        (Effect::Damaged, 605, "data-lost"),
+        (Effect::SilentLoss, 5_000, "data-lost"),
+    ] {
+        let mut run = observed("a: put 1 w1 @100-110 => acked \n b: get r1 @600-610 => none");
+        run.history.keys[0].homes.truncate(1);
+        for op in &mut run.history.ops {
+            op.asked.n = 1;
+        }
+        run.disturbances.push(during(100, 220, what.on(node(1))));
+        run.data.losses_accepted_ns = Some(accepted_ms * MS);
+        assert_eq!(verdict(&run, "stale-read"), expected, "{what:?}, accepted at {accepted_ms} ms");
+    }
+}
+
+#[test]
 fn a_hinted_ack_exempts_no_read_once_enough_replicas_have_the_write() {
     for (delivered_ms, damaged, expected) in
         [(599, 3, "violation"), (600, 3, "fallback"), (599, 2, "fallback")]
