@@ -107,6 +107,7 @@ impl Load {
     ) -> Self {
         let interval =
             args.rate.map(|rate| Duration::from_secs_f64(f64::from(args.connections) / rate));
+        let sloppy = if quorums { args.sloppy } else { None };
         Self {
             addresses,
             connections: args.connections,
@@ -118,7 +119,7 @@ impl Load {
             interval,
             get_parameters: args.r.clone().filter(|_| quorums),
             put_parameters: args.w.clone().filter(|_| quorums),
-            sloppy: args.sloppy.filter(|_| quorums).map(|sloppy| sloppy.to_string()),
+            sloppy: sloppy.map(|sloppy| sloppy.to_string()),
             after: args.after,
             value: json_value(args.value as usize),
             credentials,

@@ -105,7 +105,7 @@ pub(super) struct BenchArgs {
     #[arg(long)]
     w: Option<String>,
     /// Count fallbacks in place of replicas that are down [default: the node's replication.sloppy]
-    #[arg(long)]
+    #[arg(long, value_name = "BOOL")]
     sloppy: Option<bool>,
     /// Let reads ask for what their connection has seen of the key, with after=TOKEN
     #[arg(long, conflicts_with = "bare")]
