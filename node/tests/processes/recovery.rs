@@ -21,6 +21,23 @@ async fn cluster(nodes: usize) -> Processes {
     processes
 }
 
+/// One stopped node with 200 keys in a table that has a flipped bit, and a copy of that table.
+/// `offset` chooses the byte, from the table's length.
+async fn with_a_flipped_bit(offset: fn(usize) -> usize) -> (Processes, PathBuf) {
+    let mut processes = cluster(1).await;
+    processes.each_key(Method::PUT, 0..200).await;
+    let snapshot = processes.snapshot_of(0);
+    processes.kill_all();
+    let files = std::fs::read_dir(&snapshot).unwrap().map(|entry| entry.unwrap().path());
+    let table = files.filter(|path| path.extension() == Some("sst".as_ref())).max().unwrap();
+    let mut bytes = std::fs::read(&table).unwrap();
+    let at = offset(bytes.len());
+    bytes[at] ^= 1;
+    std::fs::write(&table, &bytes).unwrap();
+    processes.put_back(0, Some(&snapshot));
+    (processes, table)
+}
+
 impl Processes {
     pub(super) fn directory(&self, at: usize) -> PathBuf {
         self.folder.path().join(format!("data{at}"))
@@ -163,16 +180,8 @@ fn older_image_that_starts_first_brings_no_deleted_key_back() {
 #[test]
 fn damaged_footer_of_the_only_replica_loses_nothing_and_is_reported() {
     task::block_on(1, async {
-        let mut processes = cluster(1).await;
-        processes.each_key(Method::PUT, 0..200).await;
-        let snapshot = processes.snapshot_of(0);
-        processes.kill_all();
-        let files = std::fs::read_dir(&snapshot).unwrap().map(|entry| entry.unwrap().path());
-        let table = files.filter(|path| path.extension() == Some("sst".as_ref())).max().unwrap();
-        let mut bytes = std::fs::read(&table).unwrap();
-        *bytes.last_mut().unwrap() ^= 1;
-        std::fs::write(&table, &bytes).unwrap();
-        processes.put_back(0, Some(&snapshot));
+        let (mut processes, table) = with_a_flipped_bit(|table_bytes| table_bytes - 1).await;
+        let bytes = std::fs::read(&table).unwrap();
         processes.boot(0);
         processes.ready().await;
         assert_eq!(processes.each_key(Method::GET, 0..200).await, 200);
@@ -354,16 +363,7 @@ fn a_copy_that_was_rebuilt_without_a_replica_proves_no_absence() {
 #[test]
 fn lost_keys_of_the_only_replica_fail_until_the_loss_is_accepted() {
     task::block_on(1, async {
-        let mut processes = cluster(1).await;
-        processes.each_key(Method::PUT, 0..200).await;
-        let snapshot = processes.snapshot_of(0);
-        processes.kill_all();
-        let files = std::fs::read_dir(&snapshot).unwrap().map(|entry| entry.unwrap().path());
-        let table = files.filter(|path| path.extension() == Some("sst".as_ref())).max().unwrap();
-        let mut bytes = std::fs::read(&table).unwrap();
-        bytes[100] ^= 1;
-        std::fs::write(&table, &bytes).unwrap();
-        processes.put_back(0, Some(&snapshot));
+        let (mut processes, table) = with_a_flipped_bit(|_| 100).await;
 
         // A restart does not accept the loss, and neither does a snapshot of what is left.
         processes.boot(0);
@@ -371,7 +371,7 @@ fn lost_keys_of_the_only_replica_fail_until_the_loss_is_accepted() {
         processes.kill_all();
         processes.boot(0);
         processes.until_printed(0, "status", "n0 has lost data").await;
-        std::fs::remove_dir_all(snapshot).unwrap();
+        std::fs::remove_dir_all(table.parent().unwrap()).unwrap();
         let snapshot = processes.snapshot_of(0);
         processes.kill_all();
         processes.put_back(0, Some(&snapshot));
