@@ -81,10 +81,15 @@ impl Status {
     }
 }
 
-/// The text without colours and without the user's secrets. Other control characters are escaped.
+/// The output of a program as [`printable`] text, without the user's secrets.
 #[doc(hidden)]
 pub fn plain(bytes: &[u8]) -> String {
-    let (text, mut plain) = (String::from_utf8_lossy(bytes), String::new());
+    crate::secrets::masked(printable(&String::from_utf8_lossy(bytes)))
+}
+
+/// The text without colours. Other control characters are escaped.
+pub(crate) fn printable(text: &str) -> String {
+    let mut plain = String::new();
     let mut characters = text.trim_end_matches('\r').chars().peekable();
     while let Some(character) = characters.next() {
         if character == '\x1b' && characters.next_if_eq(&'[').is_some() {
@@ -95,7 +100,7 @@ pub fn plain(bytes: &[u8]) -> String {
             plain.push(character);
         }
     }
-    crate::secrets::masked(plain)
+    plain
 }
 
 #[cfg(test)]

@@ -1,15 +1,14 @@
 //! Masks the values of the user's variables in all that a run tells, as CI systems do in logs.
 //!
-//! Programs get the true values. A value is replaced by `${NAME}` where bytes of a run become text,
-//! and again in its report and its page. It is found as it is, percent-encoded or escaped for JSON,
-//! and also where the text was cut within it. A program that encodes it otherwise shows it.
+//! Programs get the true values. A value is replaced by `${NAME}` where output and messages become
+//! text. Checks need the true responses, so the free text of their report and its page is masked
+//! when the run has ended. A value is found as it is, percent-encoded or escaped for JSON, and also
+//! where the text was cut within it. A program that encodes it otherwise shows it.
 
 use std::cmp::Reverse;
 use std::fmt::Write as _;
 use std::sync::OnceLock;
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 /// A shorter value, such as a port or `true`, is in too much other text.
@@ -33,38 +32,6 @@ pub fn hide_values(variables: &[(String, String)]) {
 /// `text` without the hidden values.
 pub(crate) fn masked(text: String) -> String {
     replace(SPELLINGS.get().map_or(&[], Vec::as_slice), text)
-}
-
-/// `data` with all its strings masked, but for the fields called `kept`.
-#[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs have reports"))]
-pub(crate) fn masked_data<T: Serialize + DeserializeOwned>(data: T, kept: &[&str]) -> T {
-    if SPELLINGS.get().is_none_or(Vec::is_empty) {
-        return data;
-    }
-    let mut json = serde_json::to_value(data).expect("it goes between processes as JSON");
-    mask_strings(&mut json, kept);
-    serde_json::from_value(json).expect("only free text has changed")
-}
-
-fn mask_strings(json: &mut Value, kept: &[&str]) {
-    match json {
-        // One word may be a variant of an enum. As output of a program, it is masked already.
-        Value::String(text) if text.bytes().all(|b| b.is_ascii_alphabetic() || b == b'_') => {}
-        Value::String(text) => *text = masked(std::mem::take(text)),
-        Value::Array(items) => {
-            for item in items {
-                mask_strings(item, kept);
-            }
-        }
-        Value::Object(fields) => {
-            for (name, value) in fields {
-                if !kept.contains(&name.as_str()) {
-                    mask_strings(value, kept);
-                }
-            }
-        }
-        Value::Null | Value::Bool(_) | Value::Number(_) => {}
-    }
 }
 
 fn spellings(variables: &[(String, String)]) -> Vec<Spelling> {

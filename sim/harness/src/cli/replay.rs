@@ -177,10 +177,10 @@ fn recorded_line(plan: &impl Plan, report: &Report) -> Option<String> {
     if expect.verdict == known::expect(report).verdict {
         return Some(format!("known failure, as recorded: {}", expect.verdict));
     } else if expect.verdict != report.verdict.name() {
-        let (now, before) = (report.verdict.name(), output::plain(expect.verdict.as_bytes()));
+        let (now, before) = (report.verdict.name(), output::printable(&expect.verdict));
         return Some(format!("verdict {now}: it was {before} when this was recorded"));
     }
-    let recorded = output::plain(expect.digest?.as_bytes());
+    let recorded = output::printable(&expect.digest?);
     Some(if recorded == report.digest {
         format!("digest {recorded}: as recorded, so this is the same run")
     } else {

@@ -20,6 +20,8 @@ use self::describe::assertion::Assertion;
 use self::describe::{PROGRESS, Sim, downtime, role};
 use self::draw::races;
 use self::draw::script::Script;
+#[cfg(madsim)]
+use self::explain::masks::Mask as _;
 use crate::catalog::Catalog;
 use crate::page::Story;
 use crate::plan::PlanError;
@@ -86,8 +88,11 @@ impl Subject for Sim {
     fn run(&self, plan: &Script, keeping: Keeping) -> (Report, Vec<String>) {
         #[cfg(madsim)]
         {
-            let (report, lines) = explain::run(self, plan, keeping, None).report_and_lines(keeping);
-            (masked_report(report), lines.into_iter().map(crate::secrets::masked).collect())
+            let (mut report, mut lines) =
+                explain::run(self, plan, keeping, None).report_and_lines(keeping);
+            report.mask();
+            lines.mask();
+            (report, lines)
         }
         #[cfg(not(madsim))]
         (wrong_build(plan, keeping), Vec::new())
@@ -97,8 +102,8 @@ impl Subject for Sim {
         #[cfg(madsim)]
         {
             let mut story = explain::story::story(self, plan);
-            story.report = masked_report(story.report);
-            crate::secrets::masked_data(story, &["digest", "real", "report"])
+            story.mask();
+            story
         }
         #[cfg(not(madsim))]
         Story::new(plan, wrong_build(plan, Keeping::Trace), Vec::new())
@@ -187,20 +192,6 @@ impl Subject for Sim {
     }
 }
 
-/// `report` without the user's secrets. Later runs, shells and known failures need the other fields
-/// as they are.
-#[cfg(madsim)]
-fn masked_report(report: Report) -> Report {
-    let kept = ["check", "digest", "inputs", "invariant", "real", "steps", "violated"];
-    let is_from_findings = report.explanation == report.findings_in_words();
-    let mut masked = crate::secrets::masked_data(report, &kept);
-    if is_from_findings {
-        // It has the names of the checks too.
-        masked.explanation = masked.findings_in_words();
-    }
-    masked
-}
-
 #[cfg(not(madsim))]
 fn wrong_build(_plan: &Script, _keeping: Keeping) -> Report {
     Report::broken(crate::report::Verdict::Harness, crate::text::WRONG_BUILD.to_owned())
@@ -244,6 +235,8 @@ impl Branching<Script> for Sim {
     }
 
     fn run_and_branch(&self, plan: &Script, at_ms: Option<u64>, next: NextPlan) -> Report {
-        masked_report(explain::run(self, plan, Keeping::Nothing, Some((at_ms, next))).run.report)
+        let mut report = explain::run(self, plan, Keeping::Nothing, Some((at_ms, next))).run.report;
+        report.mask();
+        report
     }
 }

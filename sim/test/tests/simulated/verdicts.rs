@@ -86,7 +86,7 @@ fn a_race_fails_but_tests_that_share_data_do_not() {
     let Some(project) = notes() else { return };
     let line = "FAULT=overtaking explore";
     project.expect(&format!("TEST=echo {line}"), 0, &[ALL_CHECKED]);
-    project.expect(&format!("TEST=shared {line}"), 0, &["the test shares its data"]);
+    project.expect(&format!("TEST=shared {line}"), 0, &["test:shared-data"]);
     for test in ["TEST=echo", "TEST=echo RAW=1", "TEST=note"] {
         project.expect(
             &format!("{test} BUG=one-file {line} --fail-fast"),

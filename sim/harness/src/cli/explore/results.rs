@@ -190,7 +190,7 @@ impl<'a, S: Subject> Results<'a, S> {
     fn print_counts(&self) {
         for start in CASES {
             let own = self.cases.iter().filter_map(|(event, count)| {
-                Some(format!("{count} {}", output::plain(event.strip_prefix(start)?.as_bytes())))
+                Some(format!("{count} {}", output::printable(event.strip_prefix(start)?)))
             });
             let own = Vec::from_iter(own).join(", ");
             if !own.is_empty() {

@@ -1,6 +1,7 @@
 //! Explains a run: the evidence that its machines have left, its steps and its messages.
 
 mod evidence;
+pub(super) mod masks;
 mod messages;
 mod sequence;
 mod steps;
