@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
+use super::disk_watch::presence::Guard;
 use super::error::OpenError;
 use super::identity::Past;
 use super::log::format::u64_at;
@@ -64,26 +65,30 @@ impl LastBatch {
     }
 
     /// Notes that `batch` is durable. After a failure the file has a lower bound.
-    pub(super) async fn note(&mut self, batch: u64) {
+    pub(super) async fn note(&mut self, batch: u64, guard: &Guard) {
         self.batch = batch;
-        if let Err(error) = self.write().await {
+        if let Err(error) = self.write(guard).await {
             tracing::debug!(%error, "cannot note the last batch");
         }
     }
 
     /// Makes the last note durable.
-    pub(super) async fn close(mut self) -> io::Result<()> {
-        self.write().await?;
+    pub(super) async fn close(mut self, guard: &Guard) -> io::Result<()> {
+        self.write(guard).await?;
         self.file.sync_data().await
     }
 
-    async fn write(&mut self) -> io::Result<()> {
+    async fn write(&mut self, guard: &Guard) -> io::Result<()> {
         let bytes = encode(self.folder_id, self.batch);
         self.file.overwrite_cached(0, &bytes)?;
         match fs::sample_cached(&self.dir.join(FILE), &[0], bytes.len()) {
             Ok(found) if found.excerpts[0] == bytes => return Ok(()),
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             Ok(_) | Err(_) => {}
+        }
+        // If other files have changed too, the folder may no longer be ours.
+        if guard.objection().is_some() {
+            return Ok(());
         }
         // Another program has removed or replaced the file, and the next start needs it.
         *self = Self::open(&self.dir, self.folder_id, self.batch).await?;

@@ -97,7 +97,7 @@ impl<D: Device> LogWriter<D> {
         let mut checked = self.log.lock().await;
         checked.log.close();
         if let Some(last_batch) = checked.last_batch.take()
-            && let Err(error) = last_batch.close().await
+            && let Err(error) = last_batch.close(&checked.guard).await
         {
             tracing::debug!(%error, "closed without a durable note of the last batch");
         }
@@ -153,7 +153,7 @@ async fn write<D: Device>(
             if let Some(last_batch) = last_batch
                 && batch.records > 0
             {
-                last_batch.note(batch.number).await;
+                last_batch.note(batch.number, guard).await;
             }
             if event::ARE_READ {
                 crate::witness::trust(event::Promise::BATCH, &log.path());

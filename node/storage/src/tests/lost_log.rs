@@ -147,6 +147,24 @@ fn a_running_engine_writes_a_lost_last_batch_again() {
 }
 
 #[test]
+fn a_closing_engine_leaves_a_folder_alone_that_has_replaced_its_own() {
+    run(async {
+        let parent = temp_dir();
+        let dir = parent.path().join("data");
+        let engine = open(&dir, plain()).await;
+        put(&engine, 100, "moved away").await;
+        let other = folder(&killed().await).await;
+        fs::rename(&dir, &parent.path().join("moved")).await.unwrap();
+        fs::rename(other.path(), &dir).await.unwrap();
+        let before = fs::read(&dir.join("last-batch")).await.unwrap();
+        // It cannot write its last batch, which is empty.
+        drop(engine.close().await);
+        assert_eq!(fs::read(&dir.join("last-batch")).await.unwrap(), before);
+        assert_eq!(contents(&open(&dir, plain()).await).await.len(), 6);
+    });
+}
+
+#[test]
 fn the_first_write_after_a_change_of_a_file_waits_until_that_is_undone() {
     run(async {
         for name in ["identity", OLDER, "manifest-0000000001.log"] {
