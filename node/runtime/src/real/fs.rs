@@ -20,9 +20,9 @@ mod whole;
 pub use whole::{read, read_to_string, try_exists, write};
 
 #[cfg(target_os = "linux")]
-use linux::{read_at_once, write_through};
+use linux::{id_and_len, read_at_once, write_through};
 #[cfg(not(target_os = "linux"))]
-use portable::{read_at_once, write_through};
+use portable::{id_and_len, read_at_once, write_through};
 
 /// Largest read that is tried on the calling thread. Copying more would delay the thread's other
 /// tasks for longer than a switch to the blocking pool takes.
@@ -337,16 +337,15 @@ pub async fn sample(path: &Path, offsets: &[u64], len: usize) -> io::Result<Samp
 /// Like [`sample`].
 pub fn sample_cached(path: &Path, offsets: &[u64], len: usize) -> io::Result<Sample> {
     let file = StdFile::open(path)?;
-    let found = file.metadata()?;
+    let (id, file_len) = id_and_len(&file)?;
     let mut excerpts = Vec::new();
     for offset in offsets {
-        let left = found.len().saturating_sub(*offset);
+        let left = file_len.saturating_sub(*offset);
         let mut excerpt = vec![0; len.min(usize::try_from(left).unwrap_or(len))];
         file.read_exact_at(&mut excerpt, *offset)?;
         excerpts.push(excerpt);
     }
-    let id = FileId { device: found.dev(), inode: found.ino() };
-    Ok(Sample { id, len: found.len(), excerpts })
+    Ok(Sample { id, len: file_len, excerpts })
 }
 
 /// Renames the file at `from` to `to` in one step, replacing a file that was there. Durable after

@@ -3,9 +3,23 @@
 use std::fs::File as StdFile;
 use std::io::{self, IoSlice, IoSliceMut};
 
+use rustix::fs::{AtFlags, StatxFlags, makedev, statx};
 use rustix::io::{Errno, ReadWriteFlags, preadv2, pwritev2};
 
-use super::portable;
+use super::{FileId, portable};
+
+/// Asks for no times. Once they were read, Linux gives the next write an exact timestamp, and that
+/// change of the inode slows each synced write of the log.
+pub(super) fn id_and_len(file: &StdFile) -> io::Result<(FileId, u64)> {
+    match statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::INO | StatxFlags::SIZE) {
+        Ok(found) => {
+            let device = makedev(found.stx_dev_major, found.stx_dev_minor);
+            Ok((FileId { device, inode: found.stx_ino }, found.stx_size))
+        }
+        Err(Errno::NOSYS) => portable::id_and_len(file),
+        Err(error) => Err(error.into()),
+    }
+}
 
 pub(super) fn write_through(file: &StdFile, mut offset: u64, mut data: &[u8]) -> io::Result<()> {
     while !data.is_empty() {

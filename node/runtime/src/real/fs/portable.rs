@@ -2,7 +2,14 @@
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
+
+use super::FileId;
+
+pub(super) fn id_and_len(file: &File) -> io::Result<(FileId, u64)> {
+    let found = file.metadata()?;
+    Ok((FileId { device: found.dev(), inode: found.ino() }, found.len()))
+}
 
 /// Writes `data` and makes it durable. On macOS, `sync_data` is `fcntl(F_FULLFSYNC)`: `fsync` and
 /// `O_DSYNC` would leave the data in the drive's cache.
