@@ -26,6 +26,7 @@ use super::log::format::u64_at;
 use super::log::replay::Replayed;
 use super::log::segment_path;
 use super::manifest::edit::State;
+use super::manifest::manifest_path;
 use super::small::{HEADER_BYTES, Kind};
 use starling_domain::causality::NodeId;
 use starling_runtime::fs::{self, File, OpenMode};
@@ -107,8 +108,13 @@ pub(super) async fn check(
     manifest: Option<&State>,
     log: &Replayed,
 ) -> Result<u64, OpenError> {
-    // A snapshot has no such file, but may have been copied into the folder that it is of.
     if past == Past::Restored {
+        // A snapshot has its manifest before its marker, and nothing else says what it holds.
+        if manifest.is_none() {
+            let what = "it is missing, so the snapshot may have lost tables too";
+            return Err(OpenError::damaged(&manifest_path(dir, 1), 0, what));
+        }
+        // A snapshot has no `last-batch`, but may have been copied into the folder that it is of.
         return Ok(0);
     }
     let must_exist = match manifest {

@@ -128,6 +128,25 @@ fn whichever_files_are_lost_a_start_has_all_keys_or_is_refused() {
 }
 
 #[test]
+fn a_snapshot_without_its_manifest_is_refused_until_that_is_accepted() {
+    run(async {
+        let dir = temp_dir();
+        let engine = open(dir.path(), plain()).await;
+        put(&engine, 1, "value").await;
+        let whole = image(&engine.checkpoint("monday").await.unwrap().folder).await;
+        for kept in [&["identity", "log-"][..], &["identity"]] {
+            let mut files = whole.clone();
+            files.retain(|name, _| kept.iter().any(|start| name.starts_with(start)));
+            let copy = folder(&files).await;
+            assert_eq!(fsck::check(copy.path()).await.unwrap().verdict(), Verdict::Refuses);
+            damage(Engine::open(copy.path(), CLUSTER, plain()).await);
+            accept_loss(copy.path(), CLUSTER).await.unwrap();
+            assert!(contents(&open(copy.path(), plain()).await).await.is_empty());
+        }
+    });
+}
+
+#[test]
 fn a_running_engine_writes_a_lost_last_batch_again() {
     run(async {
         for is_killed in [false, true] {
