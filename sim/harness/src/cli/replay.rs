@@ -177,7 +177,8 @@ fn recorded_line(plan: &impl Plan, report: &Report) -> Option<String> {
     if expect.verdict == known::expect(report).verdict {
         return Some(format!("known failure, as recorded: {}", expect.verdict));
     } else if expect.verdict != report.verdict.name() {
-        let (now, before) = (report.verdict.name(), output::printable(&expect.verdict));
+        let now = report.verdict.name();
+        let before = output::printable(&expect.verdict);
         return Some(format!("verdict {now}: it was {before} when this was recorded"));
     }
     let recorded = output::printable(&expect.digest?);
