@@ -430,7 +430,15 @@ pub fn is_durable(_path: &Path) -> bool {
 /// A lock on a file. It ends when this is dropped or the process ends.
 #[derive(Debug)]
 pub struct FileLock {
-    _file: StdFile,
+    file: StdFile,
+}
+
+impl Drop for FileLock {
+    fn drop(&mut self) {
+        // Closing is not enough. A child process that another thread is starting has a copy of the
+        // descriptor, and would hold the lock until it runs its program.
+        let _ends_with_the_last_copy = self.file.unlock();
+    }
 }
 
 /// Takes the exclusive lock of the file at `path`, and creates the file if it is missing.
@@ -441,7 +449,7 @@ pub async fn lock_exclusive(path: &Path) -> io::Result<FileLock> {
     on_path(path, |path| {
         let file = StdOptions::new().create(true).truncate(false).write(true).open(path)?;
         match file.try_lock() {
-            Ok(()) => Ok(FileLock { _file: file }),
+            Ok(()) => Ok(FileLock { file }),
             Err(TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
             Err(TryLockError::Error(e)) => Err(e),
         }
@@ -452,6 +460,20 @@ pub async fn lock_exclusive(path: &Path) -> io::Result<FileLock> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn dropped_lock_is_free_although_a_child_has_its_descriptor() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("lock");
+        let test = async {
+            let lock = lock_exclusive(&path).await.unwrap();
+            let _as_after_a_fork = lock.file.try_clone().unwrap();
+            assert_eq!(lock_exclusive(&path).await.unwrap_err().kind(), io::ErrorKind::WouldBlock);
+            drop(lock);
+            lock_exclusive(&path).await.unwrap();
+        };
+        crate::task::block_on(1, test).unwrap();
+    }
 
     #[test]
     fn read_that_arrives_in_parts_needs_no_blocking_read() {
