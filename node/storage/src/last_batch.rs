@@ -108,12 +108,13 @@ pub(super) async fn check(
     manifest: Option<&State>,
     log: &Replayed,
 ) -> Result<u64, OpenError> {
+    // Only the manifest says which tables hold the writes from before the log. A snapshot has had
+    // one even if its log is gone too.
+    if manifest.is_none() && (log.first_batch() > 1 || past == Past::Restored) {
+        let what = "it is missing, so tables may be lost too";
+        return Err(OpenError::damaged(&manifest_path(dir, 1), 0, what));
+    }
     if past == Past::Restored {
-        // A snapshot has its manifest before its marker, and nothing else says what it holds.
-        if manifest.is_none() {
-            let what = "it is missing, so the snapshot may have lost tables too";
-            return Err(OpenError::damaged(&manifest_path(dir, 1), 0, what));
-        }
         // A snapshot has no `last-batch`, but may have been copied into the folder that it is of.
         return Ok(0);
     }

@@ -119,6 +119,14 @@ impl Replayed {
         self.next_segment > 1
     }
 
+    /// The number of the batch with which the log begins, or will begin.
+    pub(crate) fn first_batch(&self) -> u64 {
+        match self.segments.first() {
+            Some(segment) => segment.first_batch,
+            None => self.durable_through + 1,
+        }
+    }
+
     /// Checks that the log in `folder` has every batch through `last_batch`, which was acked.
     ///
     /// # Errors

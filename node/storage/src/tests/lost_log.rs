@@ -133,8 +133,17 @@ fn a_snapshot_without_its_manifest_is_refused_until_that_is_accepted() {
         let dir = temp_dir();
         let engine = open(dir.path(), plain()).await;
         put(&engine, 1, "value").await;
-        let whole = image(&engine.checkpoint("monday").await.unwrap().folder).await;
-        for kept in [&["identity", "log-"][..], &["identity"]] {
+        let snapshot = image(&engine.checkpoint("monday").await.unwrap().folder).await;
+        // After a start it is no snapshot any more, and its log still lacks the earlier writes.
+        let restored = folder(&snapshot).await;
+        open(restored.path(), plain()).await.close().await.unwrap();
+        let started = image(restored.path()).await;
+        let cases = [
+            (&snapshot, &["identity", "log-"][..]),
+            (&snapshot, &["identity"]),
+            (&started, &["identity", "log-", "last-batch"]),
+        ];
+        for (whole, kept) in cases {
             let mut files = whole.clone();
             files.retain(|name, _| kept.iter().any(|start| name.starts_with(start)));
             let copy = folder(&files).await;
