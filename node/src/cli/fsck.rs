@@ -190,7 +190,8 @@ fn described(finding: &Finding) -> String {
         Outcome::Refuses => (
             "the node does not start, since nothing says what was lost",
             "restore a snapshot, or move the folder away and start without data: the node gets it \
-             from other replicas. For a log or an identity, --accept-loss keeps what is left",
+             from other replicas. For a log, last-batch or an identity, --accept-loss keeps what \
+             is left",
         ),
         Outcome::RefusesNewer => {
             ("the node does not start", "use the release that wrote the file, or a later one")
