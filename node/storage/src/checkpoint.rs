@@ -170,7 +170,7 @@ async fn prepare(data: &Path, folder: &Path) -> Result<(), CheckpointError> {
         table_number(name).is_some()
             || manifest_number(name).is_some()
             || segment_number(name).is_some()
-            || [identity::MARKER_TEMP, ring_file::FILE, crate::loss_mark::FILE].contains(&name)
+            || [identity::MARKER_TEMP, ring_file::FILE].contains(&name)
             || [cluster_file::FILE, cluster_file::HISTORY_FILE].contains(&name)
     };
     if !entries.iter().all(|entry| !entry.is_dir && unfinished(&entry.name)) {
@@ -211,8 +211,8 @@ async fn fill(
 ) -> Result<Checkpoint, CheckpointError> {
     let snapshot = engine.snapshot().await.map_err(|_closed| CheckpointError::Closed)?;
     let view = &snapshot.view;
+    let has_loss = engine.shared.loss.is_set();
     let disk = CheckpointError::disk;
-    engine.shared.loss.save_in(folder).await.map_err(disk("write", folder))?;
     let mut state =
         State { unverified_ranges: view.unverified_ranges.as_ref().clone(), ..State::default() };
     for live in view.version.tables() {
@@ -233,6 +233,7 @@ async fn fill(
     state.flushed_through = flushed_through(view);
     // So that a log without its first segment counts as damaged.
     state.log_start = 1;
+    state.has_loss = has_loss;
     let hints = write_log(engine, folder, copied.folder_id(), state.flushed_through).await?;
     let checkpoint = Checkpoint {
         folder: folder.to_path_buf(),

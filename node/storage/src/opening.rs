@@ -18,7 +18,7 @@ use super::log::append::{Device, Log, Start};
 use super::log::record::Record;
 use super::log::replay::{Replayed, Segment, replay};
 use super::log::{segment_number, segment_path};
-use super::loss_mark::{self, LossMark};
+use super::loss_mark::LossMark;
 use super::manifest::edit::{Change, State};
 use super::manifest::read::{Found, find};
 use super::manifest::{Manifest, manifest_number, manifest_path};
@@ -44,7 +44,6 @@ pub(super) struct Files {
     pub(super) segments: Vec<u64>,
     pub(super) manifests: Vec<u64>,
     pub(super) tables: Vec<u64>,
-    has_loss_mark: bool,
 }
 
 impl Files {
@@ -56,7 +55,6 @@ impl Files {
     pub(super) fn of(entries: &[DirEntry]) -> Self {
         let mut files = Self::default();
         for entry in entries.iter().filter(|entry| !entry.is_dir) {
-            files.has_loss_mark |= entry.name == loss_mark::FILE;
             files.segments.extend(segment_number(&entry.name));
             files.manifests.extend(manifest_number(&entry.name));
             files.tables.extend(table_number(&entry.name).map(|id| id.0));
@@ -141,10 +139,8 @@ pub(super) async fn open<D: Device + Clone>(
             quarantine.add_table(&path).await.map_err(OpenError::disk("quarantine", &path))?;
         }
     }
-    let loss = LossMark::new(dir, files.has_loss_mark);
     if !damage.is_empty() {
-        loss.set();
-        loss.save_in(dir).await.map_err(OpenError::disk("write", &dir.join(loss_mark::FILE)))?;
+        changes.push(Change::HasLoss);
     }
     let lost = (!damage.is_empty()).then(|| (known.unverified_ranges.clone(), damage));
     let is_restored = past == Past::Restored;
@@ -187,7 +183,7 @@ pub(super) async fn open<D: Device + Clone>(
         view,
         segments,
         obsolete: place.obsolete.clone(),
-        loss,
+        loss: LossMark::new(manifest.state().has_loss),
     };
     let shared = Arc::new(Shared::new(options, log.durable_through(), contents));
     let store = Store::new(shared.clone(), quarantine, place, manifest);

@@ -115,13 +115,13 @@ impl Engine {
     /// what that was.
     #[doc(hidden)]
     pub async fn acknowledge_quarantine(&self) -> io::Result<Counts> {
+        if self.shared.loss.is_set() {
+            self.shared.loss.clear();
+            let stored = self.shared.verification.store_loss_mark();
+            stored.await.map_err(|_closed| io::Error::other(crate::WriteError::Closed))?;
+        }
         let quarantine = self.quarantine.clone();
-        let shared = self.shared.clone();
-        self.in_folder(async move {
-            shared.loss.clear().await?;
-            quarantine.acknowledge().await
-        })
-        .await
+        self.in_folder(async move { quarantine.acknowledge().await }).await
     }
 }
 

@@ -300,6 +300,11 @@ async fn manifest_of(dir: &Path, id: NodeId, files: &Files, report: &mut Report)
     }
     if let Some(state) = &found.state {
         report.unverified_ranges = state.unverified_ranges.ranges().to_vec();
+        if state.has_loss {
+            let note = "a table has lost entries; without other replicas, their range fails until \
+                        `starling quarantine acknowledge`";
+            report.notes.push(note.to_owned());
+        }
     }
     Some(found)
 }

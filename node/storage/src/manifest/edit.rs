@@ -18,6 +18,9 @@ const LOG: u8 = 4;
 const UNVERIFIED: u8 = 5;
 const VERIFIED: u8 = 6;
 
+/// The range with which [`Change::HasLoss`] is stored. No partition is a single token.
+const LOSS_RANGE: TokenRange = TokenRange { first: Token(0), last: Token(0) };
+
 /// A table, as the manifest describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TableMeta {
@@ -51,6 +54,8 @@ pub(crate) enum Change {
     NextTable(u64),
     /// The file `last-batch` exists. The file and its name are durable.
     HasLastBatch,
+    /// A table has lost entries, and no operator has accepted that. Only a first edit has this.
+    HasLoss,
     /// The log starts at segment `start` (0: at its first one). Puts of batches through
     /// `flushed_through` are in tables.
     Log { start: u64, flushed_through: u64 },
@@ -70,6 +75,7 @@ pub(crate) struct State {
     pub(crate) flushed_through: u64,
     pub(crate) unverified_ranges: UnverifiedRanges,
     pub(crate) has_last_batch: bool,
+    pub(crate) has_loss: bool,
 }
 
 impl State {
@@ -97,6 +103,7 @@ impl State {
             }
             Change::NextTable(next) => self.next_table = self.next_table.max(*next),
             Change::HasLastBatch => self.has_last_batch = true,
+            Change::HasLoss => self.has_loss = true,
             Change::Log { start, flushed_through } => {
                 if *start < self.log_start || *flushed_through < self.flushed_through {
                     return invalid("log that starts earlier than before");
@@ -141,6 +148,10 @@ impl State {
         if self.has_last_batch {
             head.push(Change::HasLastBatch);
         }
+        // Before the unverified ranges, since the last release takes it for a verified one.
+        if self.has_loss {
+            head.push(Change::HasLoss);
+        }
         let tables = self.tables.values().cloned().map(Change::Add);
         let unverified = self.unverified_ranges.ranges().iter().copied().map(Change::Unverified);
         head.into_iter().chain(tables).chain(unverified).collect()
@@ -170,6 +181,7 @@ impl Change {
                 out.put_varint(*next);
             }
             Self::HasLastBatch => Self::NextTable(0).encode(out),
+            Self::HasLoss => encode_range(VERIFIED, LOSS_RANGE, out),
             Self::Log { start, flushed_through } => {
                 out.put_u8(LOG);
                 out.put_varint(*start);
@@ -205,7 +217,10 @@ impl Change {
                 flushed_through: counter(from, "batch")?,
             },
             UNVERIFIED => Self::Unverified(decode_range(from)?),
-            VERIFIED => Self::Verified(decode_range(from)?),
+            VERIFIED => match decode_range(from)? {
+                LOSS_RANGE => Self::HasLoss,
+                range => Self::Verified(range),
+            },
             _ => return Err(DecodeError::Invalid("kind of change")),
         })
     }

@@ -42,12 +42,13 @@
 //! | 4 log | segment, batch | start of the log (0: any); last batch whose puts are in tables |
 //! | 5 unverified | range | these tokens are unverified |
 //! | 6 verified | range | these tokens are verified again |
+//! | 6 has loss | 0, 0 | a table has [lost entries](super::loss_mark) |
 //!
 //! The fields of a table: number, level (1 byte), first key, last key, bytes, entries, first batch,
 //! last batch.
 //!
-//! "Has last batch" shares its kind, so that a node can be rolled back. A release without that file
-//! reads it as a change without effect, and leaves it out of the next manifest.
+//! "Has last batch" and "has loss" share their kinds, so that a node can be rolled back. The last
+//! release reads them as changes without effect, and leaves them out of its next manifest.
 //!
 //! # Rules
 //!
@@ -192,6 +193,17 @@ impl<D: Device> Manifest<D> {
     /// Skips all table numbers up to `taken`, since files with these names may be left.
     pub(super) fn skip_table_numbers(&mut self, taken: u64) {
         self.state.next_table = self.state.next_table.max(taken + 1);
+    }
+
+    /// Says whether a table has [lost entries](super::loss_mark). The next commit stores that.
+    pub(super) fn set_loss(&mut self, has_loss: bool) {
+        if self.state.has_loss != has_loss {
+            self.state.has_loss = has_loss;
+            // Only a first edit has it, so the next commit must create a file.
+            if let Some(open) = self.open.take() {
+                self.void.push(open.path);
+            }
+        }
     }
 
     /// Applies `changes` in one durable step.

@@ -380,10 +380,11 @@ fn change() -> impl Strategy<Value = Change> {
         (0..1u64 << 62).prop_map(Change::Remove),
         (1..1u64 << 62).prop_map(Change::NextTable),
         Just(Change::HasLastBatch),
+        Just(Change::HasLoss),
         (0..1u64 << 62, 0..1u64 << 62)
             .prop_map(|(start, flushed_through)| Change::Log { start, flushed_through }),
         any::<(u64, u64)>().prop_map(|(a, b)| Change::Unverified(range(a.min(b), a.max(b)))),
-        any::<(u64, u64)>().prop_map(|(a, b)| Change::Verified(range(a.min(b), a.max(b)))),
+        (any::<u64>(), 1..u64::MAX).prop_map(|(a, b)| Change::Verified(range(a.min(b), a.max(b)))),
     ]
 }
 

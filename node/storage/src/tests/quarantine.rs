@@ -85,6 +85,50 @@ fn unlisted_table_is_kept_if_a_listed_one_is_missing() {
     });
 }
 
+/// Whether an engine that starts on `files` knows of a loss. `None`: it refuses to start.
+async fn knows_of_a_loss(files: &Image) -> Option<bool> {
+    let dir = folder(files).await;
+    let engine = Engine::open(dir.path(), CLUSTER, plain()).await.ok()?;
+    Some(engine.has_unacknowledged_damage())
+}
+
+#[test]
+fn loss_is_known_until_it_is_acknowledged_whichever_file_is_removed() {
+    run(async {
+        let (whole, name) = one_table().await;
+        assert_eq!(knows_of_a_loss(&whole).await, Some(false));
+        let mut without_table = whole.clone();
+        without_table.remove(&name);
+        // A start finds the first loss, and only a read finds the second.
+        for damaged in [without_table, flipped(&whole, &name, &[100])] {
+            let dir = folder(&damaged).await;
+            let engine = open(dir.path(), plain()).await;
+            assert!(contents(&engine).await.len() < KEYS);
+            while dir.path().join(&name).exists() {
+                time::sleep(Duration::from_millis(1)).await;
+            }
+            let snapshot = image(&engine.checkpoint("s").await.unwrap().folder).await;
+            engine.close().await.unwrap();
+            let notes = crate::fsck::check(dir.path()).await.unwrap().notes;
+            assert!(notes.iter().any(|note| note.contains("has lost entries")), "{notes:?}");
+
+            for files in [image(dir.path()).await, snapshot] {
+                assert_eq!(knows_of_a_loss(&files).await, Some(true));
+                for removed in files.keys() {
+                    let mut rest = files.clone();
+                    rest.remove(removed);
+                    assert_ne!(knows_of_a_loss(&rest).await, Some(false), "without {removed}");
+                }
+            }
+
+            let engine = open(dir.path(), plain()).await;
+            engine.acknowledge_quarantine().await.unwrap();
+            assert!(!engine.has_unacknowledged_damage());
+            assert_eq!(knows_of_a_loss(&image(dir.path()).await).await, Some(false));
+        }
+    });
+}
+
 #[test]
 fn hints_of_a_restored_snapshot_are_quarantined() {
     run(async {

@@ -117,7 +117,7 @@ async fn write_ranges<D: Device>(
     store: &Store<D>,
     changes: Vec<RangeChange>,
 ) -> Result<(), Closing> {
-    let edit: Vec<Change> = changes.iter().map(|change| change.change.clone()).collect();
+    let edit: Vec<Change> = changes.iter().filter_map(|change| change.change.clone()).collect();
     let unverified_ranges = store.note(&edit).await?;
     let verified = edit.iter().filter(|change| matches!(change, Change::Verified(_))).count();
     store.shared.verification.changes_durable(unverified_ranges, verified);

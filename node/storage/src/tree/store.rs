@@ -179,8 +179,7 @@ impl<D: Device> Store<D> {
         for live in version.tables() {
             if live.is_damaged() && tables.contains(&live.meta.id) {
                 let path = live.file.table.path().to_path_buf();
-                let marked = self.shared.loss.save_in(&self.place.folder).await;
-                let kept = marked.and(self.quarantine.add_table(&path).await);
+                let kept = self.quarantine.add_table(&path).await;
                 kept.map_err(|source| TableError::Write { doing: "quarantine", path, source })?;
             }
         }
@@ -235,6 +234,7 @@ impl<D: Device> Store<D> {
         manifest: &mut MutexGuard<'_, Manifest<D>>,
         changes: &[Change],
     ) -> Result<(), Closing> {
+        manifest.set_loss(self.shared.loss.is_set());
         let mut pause = RETRY_MIN;
         while let Err(error) = manifest.commit(changes).await {
             let folder = self.place.folder.display();

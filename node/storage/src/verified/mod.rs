@@ -35,7 +35,8 @@ use super::tree::Tree;
 /// A change of the unverified ranges that must be written to the manifest.
 #[derive(Debug)]
 pub(super) struct RangeChange {
-    pub(super) change: Change,
+    /// `None`: the edit only stores the [loss mark](super::loss_mark).
+    pub(super) change: Option<Change>,
     /// Notified when the change is durable.
     pub(super) done: Option<oneshot::Sender<()>>,
 }
@@ -134,7 +135,8 @@ impl Verification {
             if let Some(at) = changes.salvaging.iter().position(|salvaging| salvaging == range) {
                 changes.salvaging.swap_remove(at);
             }
-            changes.waiting.push(RangeChange { change: Change::Unverified(*range), done: None });
+            let change = Some(Change::Unverified(*range));
+            changes.waiting.push(RangeChange { change, done: None });
         }
         drop(changes);
         self.tree.flush_task.notify_one();
@@ -165,7 +167,7 @@ impl Verification {
             return None;
         }
         if !self.commits.is_closing() {
-            let change = Change::Verified(range);
+            let change = Some(Change::Verified(range));
             changes.waiting.push(RangeChange { change, done: Some(done) });
             changes.verifying += 1;
         }
@@ -190,8 +192,20 @@ impl Verification {
             unverified
         });
         if !is_closing {
-            let change = Change::Unverified(range);
+            let change = Some(Change::Unverified(range));
             changes.waiting.push(RangeChange { change, done: Some(done) });
+        }
+        drop(changes);
+        self.tree.flush_task.notify_one();
+        receiver
+    }
+
+    /// Has the loss mark written to the manifest. The receiver is notified when that is durable.
+    pub(super) fn store_loss_mark(&self) -> oneshot::Receiver<()> {
+        let (done, receiver) = oneshot::channel();
+        let mut changes = self.lock();
+        if !self.commits.is_closing() {
+            changes.waiting.push(RangeChange { change: None, done: Some(done) });
         }
         drop(changes);
         self.tree.flush_task.notify_one();
@@ -211,7 +225,7 @@ impl Verification {
         changes.verifying -= verified;
         let mut unverified = durable;
         for waiting in &changes.waiting {
-            if let Change::Unverified(range) = waiting.change {
+            if let Some(Change::Unverified(range)) = waiting.change {
                 unverified.add(range);
             }
         }
