@@ -66,6 +66,9 @@ const STORAGE: &[Bug] = &[
     ("read-ignores-a-loss-found-meanwhile", "a copy counts that became unverified during the read"),
     ("read-past-damage-counts", "the stale copy under a damaged block counts as verified"),
     ("scan-reads-one-page-of-a-memtable", "a scan takes a full page of a memtable for its last"),
+    ("lost-end-of-log-is-not-noticed", "a node starts on a log that lacks its last acked batches"),
+    ("sole-copy-hides-its-loss", "with N=1, the keys of a lost block count as never written"),
+    ("lost-last-batch-is-not-noticed", "a node starts without the evidence of where its log ends"),
 ];
 
 const REPLICATION: &[Bug] = &[
@@ -586,9 +589,6 @@ pub(super) const LOAD: &[Bug] = &[
     ("obsolete-tables-wait-for-flushes", "merged tables are removed only when no flush is due"),
     ("fallback-hint-blocks-its-partition", "a hint for a full node holds up all keys beside it"),
     ("rewrites-take-the-working-space", "promises and renewals take the room of compaction"),
-    ("lost-end-of-log-is-not-noticed", "a node starts on a log that lacks its last acked batches"),
-    ("sole-copy-hides-its-loss", "with N=1, the keys of a lost block count as never written"),
-    ("lost-last-batch-is-not-noticed", "a node starts without the evidence of where its log ends"),
     ("lost-log-takes-writes", "a node goes on to ack writes after its log was removed"),
     ("lagging-proposer-keeps-its-keys", "a proxy ignores a proposer's slow links to its replicas"),
     ("coordinator-is-blamed-for-a-replica", "a wait for all replicas marks a coordinator as slow"),
