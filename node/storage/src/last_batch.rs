@@ -108,9 +108,10 @@ pub(super) async fn check(
     manifest: Option<&State>,
     log: &Replayed,
 ) -> Result<u64, OpenError> {
-    // Only the manifest says which tables hold the writes from before the log. A snapshot has had
-    // one even if its log is gone too.
-    if manifest.is_none() && (log.first_batch() > 1 || past == Past::Restored) {
+    // Only the manifest says which tables there were, and whether one has lost entries. So it may
+    // be missing only if nothing shows that a first start has finished.
+    let has_started = past != Past::Unknown || log.first_batch() > 1;
+    if manifest.is_none() && has_started {
         let what = "it is missing, so tables may be lost too";
         return Err(OpenError::damaged(&manifest_path(dir, 1), 0, what));
     }
@@ -118,11 +119,7 @@ pub(super) async fn check(
         // A snapshot has no `last-batch`, but may have been copied into the folder that it is of.
         return Ok(0);
     }
-    let must_exist = match manifest {
-        Some(state) => state.has_last_batch,
-        // The manifest is lost too, unless the first start never came so far.
-        None => past == Past::Served,
-    };
+    let must_exist = manifest.is_some_and(|state| state.has_last_batch);
     let is_needed = must_exist && !mutant("lost-last-batch-is-not-noticed");
     let acked_through = match read(dir, folder_id).await {
         Err(OpenError::Damaged { .. }) if !is_needed => 0,

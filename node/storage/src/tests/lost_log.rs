@@ -48,7 +48,7 @@ fn flip_in_batch(files: &mut Image, name: &str, place: usize) {
 #[test]
 fn each_loss_is_refused_until_it_is_accepted_and_the_rest_is_kept() {
     type Harm = fn(&mut Image);
-    let cases: [(&str, Harm, &[u64]); 11] = [
+    let cases: [(&str, Harm, &[u64]); 12] = [
         ("a cut between batches", |files| cut_newest(files, 1, 0), &[0, 1, 2, 3]),
         ("a cut in the last batch", |files| cut_newest(files, 2, 50), &[0, 1, 2, 3, 4]),
         ("rot in the last batch", |files| flip_in_batch(files, NEWEST, 2), &[0, 1, 2, 3, 4]),
@@ -57,6 +57,11 @@ fn each_loss_is_refused_until_it_is_accepted_and_the_rest_is_kept() {
         ("no older segment", |files| drop(files.remove(OLDER)), &[3, 4, 5]),
         ("no log", |files| files.retain(|name, _| !name.starts_with("log-")), &[]),
         ("only the identity", |files| files.retain(|name, _| name == "identity"), &[]),
+        (
+            "no manifest",
+            |files| files.retain(|name, _| !name.starts_with("manifest-")),
+            &[0, 1, 2, 3, 4, 5],
+        ),
         ("no last batch", |files| drop(files.remove("last-batch")), &[0, 1, 2, 3, 4, 5]),
         (
             "a rotten last batch",
