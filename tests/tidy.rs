@@ -442,6 +442,28 @@ fn pages_that_code_and_alerts_name_exist() {
     assert_none("no such page", &problems);
 }
 
+/// The examples are in `sim/programs/likes`, and in tests that name their pages.
+#[test]
+fn rust_examples_of_the_manual_are_compiled() {
+    let without_spaces = |text: &str| text.split_whitespace().collect::<String>();
+    let compiled: Vec<String> = everything().iter().map(|(_, text)| without_spaces(text)).collect();
+    let mut problems = Vec::new();
+    // That page is for contributors, and shows a part of a macro's input.
+    for (path, text) in pages().into_iter().filter(|(path, _)| !path.ends_with("development.md")) {
+        for rest in text.split("```rust\n").skip(1) {
+            let (block, _) = rest.split_once("```").unwrap();
+            // An empty line may stand for other code.
+            for paragraph in block.split("\n\n") {
+                let example = without_spaces(paragraph);
+                if !compiled.iter().any(|source| source.contains(&example)) {
+                    problems.push(format!("{path}: {paragraph}"));
+                }
+            }
+        }
+    }
+    assert_none("no source file has this example", &problems);
+}
+
 #[test]
 fn only_the_upgrade_page_names_releases() {
     let releases = fs::read_to_string(root().join("tests/releases/list")).unwrap();

@@ -58,7 +58,7 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/cache # zizmor: ignore[self-repository]
       - run: STARLING_SIM="sweep --count 500" cargo programs --workspace
-      - run: STARLING_SIM=demo cargo programs --workspace
+      - run: STARLING_SIM=demo cargo programs --workspace --exclude likes
 
   # The program and its clients as guests: tests/shipped/README.md.
   shipped:

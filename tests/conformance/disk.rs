@@ -28,6 +28,7 @@ macro_rules! rows {
 }
 
 rows! {
+    example_of_the_manual => ["first line\n"];
     create_new_on_an_existing_name => ["ok", "AlreadyExists", "AlreadyExists"];
     open_what_is_missing => ["NotFound", "NotFound", "NotFound", "NotADirectory", "NotADirectory"];
     read_past_the_end => ["\"lo\"", "\"\"", "\"\"", "5"];
@@ -136,6 +137,20 @@ async fn open(path: PathBuf, mode: OpenMode) -> io::Result<File> {
 /// The programs of the rows.
 mod rows {
     use super::*;
+
+    pub(super) async fn example_of_the_manual(dir: PathBuf) -> Vec<String> {
+        /// From `sim/docs/runtime.md`, in its layout.
+        #[rustfmt::skip]
+        async fn example(folder: PathBuf) -> io::Result<Bytes> {
+            let file = File::open(&folder.join("log"), OpenMode::CreateNew).await?;
+            file.write_all_at(0, "first line\n".into()).await?;       // at this offset
+            file.sync_data().await?;                                   // the bytes survive a loss of power
+            fs::sync_dir(&folder).await?;                              // and so does the name
+            let bytes = file.read_at(0, 100).await?;                   // fewer at the end of the file
+            Ok(bytes)
+        }
+        vec![String::from_utf8(example(dir).await.unwrap().to_vec()).unwrap()]
+    }
 
     pub(super) async fn whole_files(dir: PathBuf) -> Vec<String> {
         let (path, large) = (dir.join("f"), b"abc".repeat(1 << 20));

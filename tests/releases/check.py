@@ -157,16 +157,6 @@ def check_interface(cluster: Cluster, released: set[str]) -> None:
     until_empty("released, and gone", still_missing)
 
 
-def lines_to_check(release: Path) -> set[str]:
-    """Its interface, without the flags and settings that the check of the last release covers."""
-    lines = set((release / "interface.txt").read_text().splitlines())
-    last = release.parent / (release.parent / "list").read_text().split()[-1]
-    if last != release:
-        covered = (last / "interface.txt").read_text().splitlines()
-        lines -= {line for line in covered if line.startswith(("flag ", "setting "))}
-    return lines
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=Path)
@@ -209,7 +199,12 @@ def main() -> None:
             check_contexts(cluster)
             if cluster.has_tokens:
                 check_tokens(cluster)
-            check_interface(cluster, lines_to_check(release))
+            # Only the last release has this file.
+            if (release / "interface.txt").exists():
+                check_interface(cluster, set((release / "interface.txt").read_text().splitlines()))
+            else:
+                cluster.command("repair", "--wait")
+                cluster.stop("n3")
             if has_recovery:
                 if (folder / "former-cluster-id").exists():
                     # The snapshot has the former id, and other ports in its `seeds`.

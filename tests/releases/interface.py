@@ -75,10 +75,7 @@ def documented(cluster: Cluster) -> Iterator[str]:
             for parameter in item.get("parameters", []) + item[method].get("parameters", []):
                 if "$ref" in parameter:
                     parameter = components["parameters"][parameter["$ref"].split("/")[-1]]
-                name = parameter["name"].lower()
-                # 4ed1480 documents this header for every method, and its reads ignore it.
-                if name != "causal-context" or method not in {"get", "head"}:
-                    yield f"{route} {parameter['in']} {name}"
+                yield f"{route} {parameter['in']} {parameter['name'].lower()}"
     for name, schema in components.get("schemas", {}).items():
         yield from properties(f"schema {name} ", schema)
 

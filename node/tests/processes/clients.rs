@@ -29,6 +29,7 @@ mod mock;
 mod outages;
 mod packages;
 mod proxy;
+mod readme;
 mod rust;
 mod values;
 

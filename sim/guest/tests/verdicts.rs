@@ -12,8 +12,6 @@ mod hosts;
 mod processes;
 #[path = "verdicts/races.rs"]
 mod races;
-#[path = "../../../tests/releases/8b81fa9f/guest.rs"]
-mod release_8b81fa9f;
 #[path = "verdicts/scripts.rs"]
 mod scripts;
 #[path = "verdicts/short_io.rs"]

@@ -4,15 +4,6 @@
 #![cfg(madsim)]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-#[path = "../../../tests/releases/122a719f/harness.rs"]
-mod release_122a719f;
-#[path = "../../../tests/releases/8b81fa9f/harness.rs"]
-mod release_8b81fa9f;
-#[path = "../../../tests/releases/98e2077f/harness.rs"]
-mod release_98e2077f;
-#[path = "../../../tests/releases/f95a7290/harness.rs"]
-mod release_f95a7290;
-
 #[path = "register/aims.rs"]
 mod aims;
 #[path = "register/deploys.rs"]

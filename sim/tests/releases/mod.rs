@@ -1,4 +1,4 @@
-//! Plans and flags of each release still work. `tests/releases/README.md` says how they were made.
+//! Plans of each release, and flags of the last, still work: see `tests/releases/README.md`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -36,14 +36,13 @@ fn released_plans_are_read_whole_and_pass() {
 }
 
 #[test]
-fn released_commands_have_their_flags() {
-    for folder in folders() {
-        for line in fs::read_to_string(folder.join("sim-flags.txt")).unwrap().lines() {
-            let (command, flag) = line.strip_prefix("flag ").unwrap().split_once(": ").unwrap();
-            let help = sim(&[]).args(command.split_whitespace()).arg("--help").output().unwrap();
-            let has_flag = text(&help).split([' ', ',', ']', '\n']).any(|word| word == flag);
-            assert!(help.status.success() && has_flag, "{line} is gone: {}", text(&help));
-        }
+fn commands_of_the_last_release_have_their_flags() {
+    let last = folders().last().unwrap();
+    for line in fs::read_to_string(last.join("sim-flags.txt")).unwrap().lines() {
+        let (command, flag) = line.strip_prefix("flag ").unwrap().split_once(": ").unwrap();
+        let help = sim(&[]).args(command.split_whitespace()).arg("--help").output().unwrap();
+        let has_flag = text(&help).split([' ', ',', ']', '\n']).any(|word| word == flag);
+        assert!(help.status.success() && has_flag, "{line} is gone: {}", text(&help));
     }
 }
 

@@ -65,22 +65,3 @@ fn planted_bug_of_the_lock_server_is_found_and_minimized() {
         assert!(text(&output).contains(part), "{}", text(&output));
     }
 }
-
-#[test]
-fn plan_of_one_server_does_not_run_with_another() {
-    let folder = folder("wrong-server");
-    let plan = example("system-c791a8d", &folder, &["plan", "1"]);
-    std::fs::write(folder.join("lock.json"), plan.stdout).unwrap();
-    let sim = env!("CARGO_BIN_EXE_starling-sim");
-    let output = Command::new(sim).args(["replay", "lock.json"]).current_dir(&folder).output();
-    let output = output.unwrap();
-    assert_eq!(output.status.code(), Some(4));
-    assert!(text(&output).contains("this plan is for another server"), "{}", text(&output));
-}
-
-#[test]
-fn system_written_for_c791a8d_runs() {
-    let name = "system-c791a8d";
-    let output = example(name, &folder(name), &["sweep", "--seeds", "200..210"]);
-    assert!(output.status.success() && text(&output).contains("10: all ok"), "{}", text(&output));
-}

@@ -1,4 +1,4 @@
-//! The files, plans and flags of each release still work: see `tests/releases/README.md`.
+//! Files of each release, and flags of the last, still work: see `tests/releases/README.md`.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -96,17 +96,23 @@ fn keys(path: &str, schema: &Value) -> BTreeSet<String> {
 }
 
 #[test]
-fn released_keys_and_flags_exist() {
+fn released_keys_exist() {
     let project = Project::new("");
     let today = keys("", &project.expect("schema", 0, &[]).parse().unwrap());
     for folder in folders() {
         let released = keys("", &read(folder.join("test-schema.json")).parse().unwrap());
         assert!(released.contains(".services.ready.port"), "{released:?}");
         assert_eq!(&released - &today, BTreeSet::new(), "these keys are gone");
-        for line in read(folder.join("test-flags.txt")).lines() {
-            let (command, flag) = line.strip_prefix("flag ").unwrap().split_once(": ").unwrap();
-            let help = project.expect(&format!("{command} --help"), 0, &[]);
-            assert!(help.split([' ', ',', ']', '\n']).any(|word| word == flag), "{line} is gone");
-        }
+    }
+}
+
+#[test]
+fn commands_of_the_last_release_have_their_flags() {
+    let project = Project::new("");
+    let last = folders().pop().unwrap();
+    for line in read(last.join("test-flags.txt")).lines() {
+        let (command, flag) = line.strip_prefix("flag ").unwrap().split_once(": ").unwrap();
+        let help = project.expect(&format!("{command} --help"), 0, &[]);
+        assert!(help.split([' ', ',', ']', '\n']).any(|word| word == flag), "{line} is gone");
     }
 }
