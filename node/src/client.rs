@@ -13,9 +13,6 @@
 //!
 //! It does not do redirects, pipelining, pooling or retries.
 
-mod deprecated;
-pub use deprecated::*;
-
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;

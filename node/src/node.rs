@@ -16,8 +16,6 @@
 //! `timeouts.drain_ms`. Connections to peers have [a second](rpc::Options::goodbye_timeout) to
 //! close, so a node that is cut off stops soon too.
 
-mod deprecated;
-
 mod gauges;
 mod in_flight;
 mod must_stop;
@@ -33,7 +31,6 @@ use futures_util::{FutureExt, future};
 use rand::RngCore;
 
 use crate::config::{self, Config};
-use crate::domain::access::secret::Secret;
 use crate::domain::formats::FormatLevel;
 use crate::domain::membership::{self, ClusterId, JoinState, Machine, MemberInfo, Rule, StoredIds};
 use crate::domain::policy::Policies;
@@ -148,9 +145,6 @@ fn hint(error: &io::Error) -> &'static str {
 /// What the program `starling` gives a node beside its [`Config`].
 #[derive(Default)]
 pub(crate) struct Invocation {
-    /// The deprecated `gossip.secret`. It protects only the traffic between nodes: access tokens
-    /// and TLS for clients need a secret file.
-    pub(crate) gossip_secret: Option<Secret>,
     pub(crate) cluster_id: Option<ClusterId>,
     /// The shell command that starts this node.
     pub(crate) command: Option<String>,
@@ -197,13 +191,8 @@ impl Node {
         Box::pin(Self::open_and_start(config, invocation))
     }
 
-    async fn open_and_start(
-        config: Config,
-        mut invocation: Invocation,
-    ) -> Result<Self, StartError> {
+    async fn open_and_start(config: Config, invocation: Invocation) -> Result<Self, StartError> {
         let secrets = CurrentSecrets::start(&config).await?;
-        let gossip_secret = invocation.gossip_secret.take();
-        let secrets = gossip_secret.map_or(Ok(secrets), CurrentSecrets::of_gossip_secret)?;
         let engine = open_storage(&config).await?;
         let started = Self::start_on(engine.clone(), config, secrets, invocation).await;
         if started.is_err()

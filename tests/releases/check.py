@@ -22,7 +22,9 @@ def unpack(release: Path, folder: Path, ports: list[int]) -> None:
     free = dict(zip(json.loads((folder / "ports.json").read_text()), ports))
     address = re.compile(r"(?<=127\.0\.0\.1:)\d+")
     for file in [*folder.glob("*.yml"), *folder.glob("*/members.json")]:
-        file.write_text(address.sub(lambda port: str(free[int(port[0])]), file.read_text()))
+        text = address.sub(lambda port: str(free[int(port[0])]), file.read_text())
+        # The upgrade step for this setting. Nodes on loopback need no other secret.
+        file.write_text(text.replace("gossip: { secret: only-for-tests }\n", ""))
 
 
 def keeps(old: object, new: object) -> bool:

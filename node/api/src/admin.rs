@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 bodies! {
-    /// When each home partition was compared with which replicas.
+    /// When each home partition was compared with which replicas, and which may lack writes.
     pub struct Repair {
         /// The node.
         pub node: String,
@@ -25,20 +25,6 @@ bodies! {
         pub unverified: u64,
         /// The home partitions.
         pub partitions: Vec<Partition>,
-        /// The same as `unverified`.
-        #[schemars(extend("deprecated" = true))]
-        pub doubtful: u64,
-        /// The same as `collectable_keys`.
-        #[schemars(extend("deprecated" = true))]
-        pub spent_keys: u64,
-    }
-
-    /// When each home partition was compared with which replicas, and which may lack writes.
-    #[doc(hidden)]
-    pub struct FullRepair {
-        /// The comparisons.
-        #[serde(flatten)]
-        pub repair: Repair,
         /// The partitions that were rebuilt while another replica was away.
         pub incomplete: Vec<u32>,
     }
@@ -59,9 +45,6 @@ bodies! {
         pub keys_received: u64,
         /// The last comparison with each replica.
         pub exchanges: Vec<Exchange>,
-        /// The same as `unverified`.
-        #[schemars(extend("deprecated" = true))]
-        pub doubtful: bool,
     }
 
     /// The last comparison with one replica.

@@ -140,12 +140,6 @@ bodies! {
         pub partitions: u64,
         /// Those whose copy may lack writes.
         pub unverified_partitions: u64,
-        /// The same as `unverified_ranges`.
-        #[schemars(extend("deprecated" = true))]
-        pub doubtful_ranges: u64,
-        /// The same as `unverified_partitions`.
-        #[schemars(extend("deprecated" = true))]
-        pub doubtful_partitions: u64,
     }
 
     /// Requests that will be refused after the transition to a secret.

@@ -41,7 +41,7 @@ pub fn all() -> Map<String, Value> {
         ("Committed", response::<change::Committed>()),
         ("Change", response::<change::Change>()),
         ("MayStop", response::<change::MayStop>()),
-        ("Repair", response::<admin::FullRepair>()),
+        ("Repair", response::<admin::Repair>()),
         ("Compacted", response::<admin::Compacted>()),
         ("RepairBegun", response::<admin::RepairBegun>()),
         ("Snapshot", response::<admin::Snapshot>()),

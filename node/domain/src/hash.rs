@@ -8,8 +8,6 @@
 //! The result is the same on every machine and in every release, since nodes of different releases
 //! compare digests. It does not protect against an attacker who chooses the words.
 
-pub use super::deprecated::in_hash::*;
-
 /// Fractional part of the golden ratio: a number without a pattern.
 #[doc(hidden)]
 pub const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;

@@ -18,9 +18,6 @@
 //! The manual defines the terms, in `node/docs/glossary.md`.
 #![forbid(unsafe_code)]
 
-mod deprecated;
-pub use deprecated::*;
-
 pub mod access;
 pub mod anti_entropy;
 pub mod budget;

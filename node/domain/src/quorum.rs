@@ -7,8 +7,6 @@
 //!
 //! Sources: DeCandia et al., "Dynamo" (2007), section 4.5; Riak's get and put cores.
 
-pub use super::deprecated::in_quorum::*;
-
 mod datacenters;
 mod setting;
 mod tally;

@@ -32,9 +32,6 @@
 //! encrypt: [`tls`] does.
 #![forbid(unsafe_code)]
 
-mod deprecated;
-pub use deprecated::*;
-
 pub mod frame;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]

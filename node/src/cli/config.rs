@@ -7,7 +7,6 @@ use super::serve::configured_cluster_id;
 use super::status::counted;
 use super::{Exit, Failure, block_on, print};
 use crate::config::Config;
-use crate::domain::access::secret::Secret;
 use crate::domain::text;
 use crate::runtime::fs::{File, OpenMode};
 use crate::service::secrets;
@@ -86,14 +85,6 @@ async fn certificate_warning(config: &Config) -> Option<String> {
 /// # Errors
 /// The file cannot be read, or has errors.
 pub(super) async fn load(path: &Path, over: &[(&str, &str)]) -> Result<Config, Failure> {
-    Ok(load_with_gossip_secret(path, over).await?.0)
-}
-
-/// [`load`] that also returns the deprecated `gossip.secret`.
-pub(super) async fn load_with_gossip_secret(
-    path: &Path,
-    over: &[(&str, &str)],
-) -> Result<(Config, Option<Secret>), Failure> {
     let text = read(path).await?;
     let own = |name: &std::ffi::OsString| name.to_string_lossy().starts_with("STARLING_");
     let lossy = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
@@ -110,16 +101,12 @@ pub(super) async fn load_with_gossip_secret(
 /// # Errors
 /// The file cannot be read, or has errors.
 pub(super) async fn load_file(path: &Path) -> Result<Config, Failure> {
-    Ok(parse(path, &read(path).await?, &BTreeMap::new())?.0)
+    parse(path, &read(path).await?, &BTreeMap::new())
 }
 
 /// Reads a configuration from the `text` of the file at `path`.
-fn parse(
-    path: &Path,
-    text: &str,
-    env: &BTreeMap<String, String>,
-) -> Result<(Config, Option<Secret>), Failure> {
-    let (mut config, gossip_secret) = Config::with_gossip_secret(text, env)
+fn parse(path: &Path, text: &str, env: &BTreeMap<String, String>) -> Result<Config, Failure> {
+    let mut config = Config::from_yaml(text, env)
         .map_err(|errors| Failure::usage(format!("{}: {errors}", path.display())))?;
     let folder = path.parent().unwrap_or(Path::new(""));
     let paths = [
@@ -137,7 +124,7 @@ fn parse(
         *typed = super::paths::resolve(folder, typed)
             .map_err(|problem| Failure::usage(format!("{place}: {problem}")))?;
     }
-    Ok((config, gossip_secret))
+    Ok(config)
 }
 
 /// Reads the text file at `path`.

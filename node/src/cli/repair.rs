@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::http::Method;
-use starling_api::admin::{Exchange, FullRepair, Partition, Repair};
+use starling_api::admin::{Exchange, Partition, Repair};
 
 use super::node_url::{NodeUrl, ask, failure};
 use super::{Exit, Failure, block_on, note, print, print_bytes};
@@ -47,7 +47,7 @@ pub(super) struct Args {
 /// The node's last response.
 struct Compared {
     answer: Response,
-    progress: FullRepair,
+    progress: Repair,
     /// The replicas with which a partition was not compared since the request.
     missed: BTreeSet<String>,
 }
@@ -79,10 +79,10 @@ async fn repair(args: &Args) -> Result<Exit, Failure> {
     if args.json {
         print_bytes(&[answer.body.trim_ascii_end(), b"\n"].concat())?;
     } else {
-        print(&page(&progress.repair, args.partition))?;
+        print(&page(&progress, args.partition))?;
     }
     if args.wait && !missed.is_empty() {
-        let (node, missed) = (Printable(&progress.repair.node), Vec::from_iter(missed).join(", "));
+        let (node, missed) = (Printable(&progress.node), Vec::from_iter(missed).join(", "));
         let text =
             format!("{node} was not compared with {}, and may lack writes", Printable(&missed));
         if is_incomplete(&progress, args.partition) {
@@ -112,8 +112,8 @@ async fn compare(args: &Args, answered_at: &mut Instant) -> Result<Compared, Fai
         let answer = ask(node, Request::new(Method::GET, "/v1/cluster/repair"), TIMEOUT).await?;
         *answered_at = time::now();
         let progress = read(node, &answer)?;
-        let missed = missed(&progress.repair, args.partition, time::now().since(began));
-        if !args.wait || is_done(&progress.repair, args.partition) {
+        let missed = missed(&progress, args.partition, time::now().since(began));
+        if !args.wait || is_done(&progress, args.partition) {
             return Ok(Compared { answer, progress, missed });
         }
         if !missed.is_empty() && time::now() >= report_at {
@@ -125,7 +125,7 @@ async fn compare(args: &Args, answered_at: &mut Instant) -> Result<Compared, Fai
     }
 }
 
-fn read(node: &NodeUrl, answer: &Response) -> Result<FullRepair, Failure> {
+fn read(node: &NodeUrl, answer: &Response) -> Result<Repair, Failure> {
     if answer.status != 200 {
         return Err(failure(&format!("cannot read the progress of {node}"), answer));
     }
@@ -141,7 +141,7 @@ fn is_done(progress: &Repair, asked: Option<u32>) -> bool {
 }
 
 /// True if a requested partition was rebuilt while another replica was away.
-fn is_incomplete(progress: &FullRepair, asked: Option<u32>) -> bool {
+fn is_incomplete(progress: &Repair, asked: Option<u32>) -> bool {
     progress.incomplete.iter().any(|partition| asked.is_none_or(|number| number == *partition))
 }
 

@@ -36,7 +36,7 @@ pub(super) fn run(args: &Args, role: Role) -> Result<Exit, Failure> {
         Role::Node => &[],
         Role::Proxy => &[("STARLING_VNODES", "0")],
     };
-    let (config, gossip_secret) = block_on(config::load_with_gossip_secret(&args.config, over))?;
+    let config = block_on(config::load(&args.config, over))?;
     if role == Role::Proxy && config.own().vnodes > 0 {
         return Err(Failure::usage(format!(
             "{}: members lists node {} with vnodes above 0, so it holds data and cannot be a proxy",
@@ -47,7 +47,7 @@ pub(super) fn run(args: &Args, role: Role) -> Result<Exit, Failure> {
     crate::service::secrets::check_exposure(&config)
         .map_err(|error| Failure::usage(format!("{}: {error}", args.config.display())))?;
     let command = start_command(role, &args.config);
-    let invocation = Invocation { gossip_secret, cluster_id: configured_cluster_id()?, command };
+    let invocation = Invocation { cluster_id: configured_cluster_id()?, command };
     log_queue::start(&config.log).map_err(|error| Failure::unavailable(error.to_string()))?;
     crash::end_after_panics(&config);
     let threads = config.threads;

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::ConfigErrors;
-use super::deprecated::GOSSIP_SECRET;
 use super::errors::nearest;
 use super::read::{Tree, convert_and_check, find, path};
+use super::removed::GOSSIP_SECRET;
 use super::schema::Allowed;
 use super::settings::SECTIONS;
 

@@ -12,14 +12,12 @@
 //! Programs that make configurations in code start from [`Config::new`] and may call
 //! [`Config::check`].
 
-mod deprecated;
-pub use deprecated::*;
-
 pub mod address;
 mod env;
 pub mod errors;
 mod example;
 mod read;
+mod removed;
 mod rules;
 mod schema;
 pub mod settings;
@@ -41,7 +39,6 @@ pub use settings::{
 
 use address::{HostPort, is_loopback};
 
-use crate::domain::access::secret::Secret;
 use crate::domain::object::pruning::Pruning;
 use crate::domain::policy::Policies;
 
@@ -85,21 +82,6 @@ impl Config {
     /// # Errors
     /// Every error in the text and the variables, together.
     pub fn from_yaml(text: &str, env: &BTreeMap<String, String>) -> Result<Config, ConfigErrors> {
-        let (config, gossip_secret) = Self::with_gossip_secret(text, env)?;
-        let mut errors = ConfigErrors::default();
-        if gossip_secret.is_some() {
-            // A `Config` has no field for it, and without it gossip would be unauthenticated.
-            errors.add("gossip.secret", "only the program starling reads it: set secret_file");
-        }
-        errors.or(config)
-    }
-
-    /// [`Config::from_yaml`] that also returns the deprecated `gossip.secret`. `None`: it is not
-    /// set, or `secret_file` replaces it.
-    pub(crate) fn with_gossip_secret(
-        text: &str,
-        env: &BTreeMap<String, String>,
-    ) -> Result<(Config, Option<Secret>), ConfigErrors> {
         read::from_yaml(text, env)
     }
 

@@ -20,18 +20,17 @@ use super::errors::nearest;
 use super::schema::{Allowed, Default, Section, Setting};
 use super::settings::SECTIONS;
 use super::units::Unit;
-use super::{BUCKETS_MAX, Config, ConfigErrors, MEMBERS_MAX, deprecated, env, rules, typos};
-use crate::domain::access::secret::Secret;
+use super::{BUCKETS_MAX, Config, ConfigErrors, MEMBERS_MAX, env, removed, rules, typos};
 use crate::domain::key::{BUCKET_BYTES_MAX, Printable};
 use crate::domain::quorum::Level;
 
 pub(super) type Tree = Map<String, Value>;
 
-/// See [`Config::with_gossip_secret`].
+/// See [`Config::from_yaml`].
 pub(super) fn from_yaml(
     text: &str,
     variables: &BTreeMap<String, String>,
-) -> Result<(Config, Option<Secret>), ConfigErrors> {
+) -> Result<Config, ConfigErrors> {
     read(text, variables).map_err(|errors| {
         let (corrected, mut found) = typos::correct(text);
         if found.errors.is_empty() {
@@ -46,10 +45,7 @@ pub(super) fn from_yaml(
     })
 }
 
-fn read(
-    text: &str,
-    variables: &BTreeMap<String, String>,
-) -> Result<(Config, Option<Secret>), ConfigErrors> {
+fn read(text: &str, variables: &BTreeMap<String, String>) -> Result<Config, ConfigErrors> {
     let mut errors = ConfigErrors::default();
     let mut file = match parse(text) {
         Ok(file) => file,
@@ -58,15 +54,14 @@ fn read(
             return Err(errors);
         }
     };
-    let secret = deprecated::take_gossip_secret(&mut file, variables, &mut errors);
+    removed::refuse_gossip_secret(&mut file, variables, &mut errors);
     env::overlay(&mut file, variables, &mut errors);
     complete(&mut file, &mut errors);
     split_linearizable(&mut file);
     match serde_json::from_value(Value::Object(file)) {
         Ok(config) => {
             rules::check(&config, &mut errors);
-            let secret = secret.filter(|_| config.secret_file.as_os_str().is_empty());
-            errors.or((config, secret))
+            errors.or(config)
         }
         // A number that the settings allow and this machine does not.
         Err(error) => {

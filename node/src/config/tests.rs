@@ -510,23 +510,23 @@ fn every_level_of_a_request_is_a_setting_too() {
 }
 
 #[test]
-fn deprecated_gossip_secret_is_neither_dropped_silently_nor_shown() {
+fn gossip_secret_is_refused_with_its_upgrade_step_and_never_shown() {
     let file = |secret: &str| format!("{SMALL}gossip: {{ secret: {secret} }}");
-    let read = |secret: &str, variables: &[(&str, &str)]| {
-        Config::with_gossip_secret(&file(secret), &env(variables)).map(|(_, secret)| secret)
-    };
-    let hush = read("hush", &[]).unwrap();
-    // Computed in Python from RFC 5869. Another value would split a cluster during an upgrade.
-    assert_eq!(hush.as_ref().unwrap().fingerprint(), "92bd4766");
-    assert_eq!(read("other", &[("STARLING_GOSSIP__SECRET", "hush")]), Ok(hush));
-    assert_eq!(read("''", &[]), Ok(None));
-    assert_eq!(read("hush", &[("STARLING_SECRET_FILE", "secret")]), Ok(None));
-    for wrong in ["4711", "[4711]", &"x4711".repeat(52)] {
-        let error = read(wrong, &[]).unwrap_err().to_string();
-        assert!(error.contains("gossip.secret: allowed") && !error.contains("4711"), "{error}");
+    let with_secret_file = env(&[("STARLING_SECRET_FILE", "secret")]);
+    let in_variable = env(&[("STARLING_GOSSIP__SECRET", "x4711")]);
+    for (text, variables, place) in [
+        (file("x4711"), no_env(), "gossip.secret"),
+        (file("4711"), no_env(), "gossip.secret"),
+        (file("[4711]"), no_env(), "gossip.secret"),
+        (file("x4711"), with_secret_file, "gossip.secret"),
+        (SMALL.to_owned(), in_variable, "STARLING_GOSSIP__SECRET"),
+    ] {
+        let errors = Config::from_yaml(&text, &variables).unwrap_err();
+        let shown = errors.to_string();
+        assert!(errors.at(place) && shown.contains("secret_file"), "{shown}");
+        assert!(!shown.contains("4711"), "{shown}");
     }
-    assert!(Config::from_yaml(&file("''"), &no_env()).is_ok());
-    assert!(Config::from_yaml(&file("hush"), &no_env()).unwrap_err().at("gossip.secret"));
+    assert!(Config::from_yaml(&file("''"), &env(&[("STARLING_GOSSIP__SECRET", "")])).is_ok());
 }
 
 #[test]

@@ -7,8 +7,6 @@
 //! All answers stay in memory until the last one is ready. So after [`BATCH_BYTES`] of answers,
 //! further reads are refused, and the client asks for them again.
 
-pub use super::deprecated::in_batch::*;
-
 mod operations;
 
 use axum::body::Body;

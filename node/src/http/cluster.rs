@@ -110,8 +110,6 @@ pub async fn members(State(app): State<Arc<App>>) -> Json {
             unverified_ranges: stats.unverified_ranges,
             partitions: partitions as u64,
             unverified_partitions: unverified as u64,
-            doubtful_ranges: stats.unverified_ranges,
-            doubtful_partitions: unverified as u64,
         },
         requests_in_flight: app.in_flight() as u64,
         transition: app.transition.as_ref().map(|transition| transition.status(&app)),
@@ -247,7 +245,6 @@ pub async fn repair(State(app): State<Arc<App>>) -> Json {
             root: stats.root.map(|root| format!("{root:016x}")),
             keys: stats.keys,
             unverified: stats.unverified,
-            doubtful: stats.unverified,
             keys_sent: stats.shipped.0,
             keys_received: stats.shipped.1,
             exchanges: compared.collect(),
@@ -264,13 +261,12 @@ pub async fn repair(State(app): State<Arc<App>>) -> Json {
         bytes_per_s_max: pace.bytes_per_s_max,
         clients_wait: pace.clients_wait,
         collectable_keys,
-        spent_keys: collectable_keys,
         forgotten: app.metrics.tombstones_collected.get(),
         unverified,
-        doubtful: unverified,
         partitions: partitions.collect(),
+        incomplete: app.replica.incomplete(),
     };
-    as_json(&admin::FullRepair { repair, incomplete: app.replica.incomplete() })
+    as_json(&repair)
 }
 
 /// `GET /v1/cluster/ring`: every partition's preference list, and each node's share.

@@ -47,7 +47,6 @@ pub async fn metrics(State(app): State<Arc<App>>) -> impl IntoResponse {
     ring(&app, &mut text);
     repair(&app, &stats, &mut text);
     datacenters(&app, &mut text);
-    super::deprecated::add_metrics(&app, &stats, &mut text);
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     ([(CONTENT_TYPE, kind)], text.finish())
 }
@@ -144,7 +143,7 @@ fn tables(stats: &Stats, text: &mut Text) {
 
 /// The health of each member. Gossip remembers those that were removed or have left for good too:
 /// they do not count.
-pub(super) fn health_of_members(app: &App) -> Vec<Health> {
+fn health_of_members(app: &App) -> Vec<Health> {
     let cluster = app.coordinator.cluster().view();
     let ring = cluster.ring();
     let is_needed = |name: &str| ring.index_of(name).is_some_and(|node| ring.is_owner(node));

@@ -43,9 +43,6 @@
 //! The same code runs in production and in simulation. It does not decide when enough replicas have
 //! answered: the coordinator does.
 
-mod deprecated;
-pub use deprecated::*;
-
 mod access;
 pub mod admin;
 mod admission;

@@ -50,16 +50,6 @@ impl Text {
         self.metric(Kind::Gauge, name, help).add(&[], value);
     }
 
-    /// Lets a gauge take `name` if a counter has it. OpenMetrics forbids two families of one name,
-    /// so the counter becomes the untyped family `name_total`. Its samples stay as they are.
-    pub(super) fn free_name_of_counter(&mut self, name: &str) {
-        let typed = format!("# TYPE {name} counter\n# HELP {name} ");
-        if let Some(at) = self.0.find(&typed) {
-            let untyped = format!("# TYPE {name}_total unknown\n# HELP {name}_total ");
-            self.0.replace_range(at..at + typed.len(), &untyped);
-        }
-    }
-
     /// Ends the text.
     pub(super) fn finish(mut self) -> String {
         self.0.push_str("# EOF\n");

@@ -1,7 +1,5 @@
 //! Whether the node works and serves, for operators and orchestrators.
 
-pub use super::deprecated::in_ops::*;
-
 use std::sync::Arc;
 
 use axum::extract::State;

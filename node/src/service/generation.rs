@@ -18,8 +18,6 @@
 //! A raise costs a small file, two syncs, a rename, and some 150 bytes of gossip to each member.
 //! Requests that come together share one raise. Large clusters raise less often.
 
-pub use super::deprecated::in_generation::*;
-
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,7 +1,5 @@
 //! Counters and latencies of this node since its start. `http::metrics` shows them.
 
-pub use super::deprecated::in_metrics::*;
-
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 

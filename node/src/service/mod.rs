@@ -39,9 +39,6 @@
 //! decide nothing that the domain could decide. Connections, deadlines and fan-out for calls to
 //! peers are in `calls`.
 
-mod deprecated;
-pub use deprecated::*;
-
 mod acks;
 pub mod anti_entropy;
 pub(crate) mod calls;

@@ -26,8 +26,6 @@
 //! | [`watches`] | requests that wait for a write |
 //! | `commit` | the step that changes data and hash tree together; all changes use it |
 
-pub use super::deprecated::in_replica::*;
-
 use std::future::Future;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};

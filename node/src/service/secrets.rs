@@ -20,7 +20,7 @@ use tokio::sync::watch;
 
 use crate::config::{Config, Security};
 use crate::cryptography::check_processor;
-use crate::domain::access::secret::{FILE_BYTES_MAX, Secret, Secrets, SecretsError};
+use crate::domain::access::secret::{FILE_BYTES_MAX, Secrets, SecretsError};
 use crate::domain::shell;
 use crate::runtime::fs::{File, OpenMode};
 use crate::runtime::{net, task, time};
@@ -164,14 +164,6 @@ impl CurrentSecrets {
             );
         }
         Ok(Self { published, own_certificate, is_transition: transition })
-    }
-
-    /// The secrets of a node with the deprecated setting `gossip.secret`. They never change.
-    pub(crate) fn of_gossip_secret(secret: Secret) -> Result<Self, SecretFileError> {
-        check_processor().map_err(SecretFileError::Processor)?;
-        tracing::warn!("gossip.secret is deprecated: use secret_file (node/docs/upgrading.md)");
-        let (_publisher, published) = watch::channel(Arc::new(Secrets::new(secret)));
-        Ok(Self { published: Some(published), ..Self::default() })
     }
 
     /// True while the cluster changes over to a secret: some nodes and clients may have none yet.

@@ -53,9 +53,6 @@
 //!   [keep what is left](accept_loss()) of a log.
 #![forbid(unsafe_code)]
 
-mod deprecated;
-pub use deprecated::*;
-
 mod accept_loss;
 mod backward;
 pub mod checkpoint;

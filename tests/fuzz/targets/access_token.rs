@@ -5,10 +5,12 @@ use std::sync::LazyLock;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use starling::domain::access::secret::{Secret, Secrets};
+use starling::domain::access::secret::Secrets;
 use starling::domain::access::token::{AccessToken, PREFIX, Refused};
 
-static SECRETS: LazyLock<Secrets> = LazyLock::new(|| Secrets::new(Secret::from_passphrase("fuzz")));
+static SECRETS: LazyLock<Secrets> = LazyLock::new(|| {
+    Secrets::from_file(include_bytes!("../../fixtures/certificates/derived/secret")).unwrap()
+});
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     let unsigned = URL_SAFE_NO_PAD.encode([bytes, &[0; 32]].concat());

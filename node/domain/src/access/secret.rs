@@ -78,13 +78,6 @@ impl Secret {
         Self::new(bytes)
     }
 
-    /// Derives a secret from the deprecated setting `gossip.secret`. It is as easy to guess as that
-    /// text, so it must not sign access tokens.
-    #[doc(hidden)]
-    pub fn from_passphrase(text: &str) -> Self {
-        Self::new(Hkdf::<Sha256>::extract(Some(b"gossip.secret"), text.as_bytes()).0.into())
-    }
-
     fn new(bytes: [u8; SECRET_BYTES]) -> Self {
         Self { bytes, token_key: derive(&bytes, "access tokens") }
     }

@@ -49,10 +49,6 @@ impl Machine {
         self.seeds = others;
     }
 
-    pub(crate) fn set_unresolved_seeds(&mut self, count: usize) {
-        self.seed_nodes.unresolved = count;
-    }
-
     /// The other members that are up.
     pub(super) fn live_members(&self) -> impl Iterator<Item = &MemberInfo> {
         let up = self.members.values().filter(|entry| entry.health == Health::Up);

@@ -52,8 +52,6 @@
 //! Only proxies are ever removed (`forgetting.rs`): a node that is down for a year keeps its
 //! partitions. Gossip is not encrypted. Members that lie are believed.
 
-pub use super::deprecated::in_membership::*;
-
 mod addresses;
 mod admission;
 mod cluster_id;

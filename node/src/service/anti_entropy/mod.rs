@@ -20,8 +20,6 @@
 //! replicas that are up. It still coordinates requests and takes writes, so after [`PATIENCE`]
 //! without any comparison it reports that it is ready.
 
-pub use super::deprecated::in_anti_entropy::*;
-
 pub mod answering;
 mod completion;
 mod scan;

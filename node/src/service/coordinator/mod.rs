@@ -31,8 +31,6 @@
 //!
 //! Sources: `DeCandia` et al., "Dynamo" (2007), sections 4.5 and 4.6.
 
-pub use super::deprecated::in_coordinator::*;
-
 mod after;
 mod background;
 mod buckets;

@@ -183,7 +183,6 @@ fn metrics_are_current() {
         let labels = pairs.filter_map(|pair| pair.split('=').next()).filter(|name| *name != "le");
         metrics.entry(name).or_insert((kind, help, BTreeSet::new())).2.extend(labels);
     }
-    metrics.retain(|_, (_, help, _)| !help.starts_with("Deprecated"));
     let mut text = head(&["metric", "type", "labels", "meaning"]);
     for (name, (kind, help, labels)) in metrics {
         let suffix = match kind {
@@ -191,8 +190,6 @@ fn metrics_are_current() {
             "info" => "_info",
             _ => "",
         };
-        // A counter whose name clashes with a deprecated gauge is served without its type.
-        let kind = if kind == "unknown" { "counter" } else { kind };
         text += &row(&[&format!("`{name}{suffix}`"), kind, &code(labels), help]);
     }
     keep_current("node/docs/monitoring.md", &text);

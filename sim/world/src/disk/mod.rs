@@ -28,9 +28,6 @@
 //! Its capacity counts the lengths of files, not blocks. The facade has no symbolic links,
 //! permissions, times, holes or mappings. Guests get those from the modules `nodes` and `linux`.
 
-mod deprecated;
-pub use deprecated::*;
-
 mod contents;
 mod control;
 mod crash;
