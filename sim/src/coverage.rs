@@ -11,8 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::LazyLock;
 
+use starling_harness::report::Report;
+
 use crate::events::{self, world};
-use crate::report::{Measured, Report};
+use crate::report::Measured;
 
 /// How close two events are that meet.
 pub const WITHIN_NS: u64 = 100_000_000;
@@ -70,11 +72,6 @@ pub struct Coverage {
 impl Coverage {
     /// Adds a run that noted its pairs.
     pub fn add(&mut self, report: &Report) {
-        self.add_run(&report.clone().into());
-    }
-
-    /// The same with the report of the harness.
-    pub(crate) fn add_run(&mut self, report: &starling_harness::report::Report) {
         self.runs += 1;
         let count = |name: &str| report.events.get(name).copied().unwrap_or(0);
         let counts = EVENTS.iter().zip(0..).map(|(name, place)| (place, count(name)));
@@ -141,12 +138,14 @@ impl Coverage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::Verdict;
+    use starling_harness::report::Verdict;
 
     fn report(events: &[(u64, u32, &'static str)]) -> Report {
-        let counts = events.iter().map(|(_, _, kind)| ((*kind).to_owned(), 1)).collect();
-        let met = met(events.iter().copied());
-        Report { events: counts, met, ..Report::broken(Verdict::Ok, String::new()) }
+        let mut report = Report::broken(Verdict::Ok, String::new());
+        report.events = events.iter().map(|(_, _, kind)| ((*kind).to_owned(), 1)).collect();
+        let measured = Measured { met: met(events.iter().copied()), ..Measured::default() };
+        report.figures = serde_json::json!(measured);
+        report
     }
 
     #[test]

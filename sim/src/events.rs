@@ -13,7 +13,7 @@ use starling_events::{Names, Role};
 
 use crate::history::{KeyIndex, KeyInfo};
 use crate::machine::NodeNo;
-use crate::plan::{ClusterPlan, Plan};
+use crate::plan::ClusterPlan;
 
 pub(crate) use starling::domain::event as node;
 pub(crate) use starling_events::{match_event, world};
@@ -80,10 +80,6 @@ pub struct Words {
 
 impl Words {
     /// The words of the nodes of `plan` and of `keys`.
-    pub fn new(plan: &Plan, keys: &[KeyInfo]) -> Self {
-        Self::of(&plan.whole(), keys)
-    }
-
     pub(crate) fn of(plan: &ClusterPlan, keys: &[KeyInfo]) -> Self {
         let word = |node: NodeNo| node::Member::named(&node.to_string()).0;
         let nodes = plan.node_numbers().into_iter().map(|n| (word(n), n)).collect();
@@ -104,12 +100,6 @@ impl Words {
     pub fn key(&self, number: u64) -> Option<KeyIndex> {
         self.own.get(&number).or(self.keys.get(&number)).copied()
     }
-}
-
-/// The name of the machine with this number. Numbers follow the order in which a run adds machines:
-/// nodes, clients, the observer, operators. The harness is number 0.
-pub fn machine_name(plan: &Plan, number: u32) -> String {
-    plan.whole().machine_name(number)
 }
 
 /// The folders whose code has mutants, from this crate's folder.

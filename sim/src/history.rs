@@ -18,8 +18,6 @@
 //! - [`Outcome::Refused`] needs a proof that the request is never executed. Without one it is
 //!   [`Outcome::Unknown`].
 
-pub use super::deprecated::in_history::*;
-
 mod membership;
 mod ring;
 mod steps;

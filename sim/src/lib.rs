@@ -19,21 +19,18 @@
 //! | [`history`] | what clients saw, as plain data |
 //! | [`oracle`] | what must hold, judged from the evidence alone |
 //! | [`import`] | plans from what nodes recorded in production |
-//! | [`report`] | what came of one run |
-//! | [`shrink`] | what can go from a plan that fails |
-//! | [`sweep`] | many runs, one process each, and what came of them all |
-//! | [`system`] | an adapter for servers that implement `System` |
+//! | `report` | what one run measures |
+//! | `shrink` | what can go from a plan that fails |
+//! | `sweep` | the figures of many runs, and floors for the checks |
 //! | [`twins`] | whether one seed gives one run, wherever it runs |
 //! | `crash` | the storage engine at every point at which power can go (simulated world only) |
 //! | [`measure`] | what is measured and not judged: detectors, stale reads, a large cluster |
-//! | [`page`] | one run as a page that explains its failure |
+//! | `page` | one run as a page that explains its failure |
 //! | [`cli`] | `cargo sim …` |
 //!
 //! Only `run` and what [`cli`] does with it need the simulated world (`cfg(madsim)`); the rest is
 //! compiled and tested in both.
 
-mod deprecated;
-pub use deprecated::*;
 pub use starling_harness::{dice, machine, output, twins};
 
 pub mod cli;
@@ -50,15 +47,15 @@ pub mod mutants;
 #[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs use all of it"))]
 mod observed;
 pub mod oracle;
-pub mod page;
+#[cfg(any(madsim, test))]
+mod page;
 pub mod plan;
 #[cfg(madsim)]
 mod protocols;
-pub mod report;
+mod report;
 #[cfg(madsim)]
 pub mod run;
 mod searches;
-pub mod shrink;
+mod shrink;
 mod subject;
-pub mod sweep;
-pub mod system;
+mod sweep;

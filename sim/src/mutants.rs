@@ -8,9 +8,7 @@
 
 mod list;
 
-pub use starling_harness::mutants::{Effort, Mutant, Row};
-
-pub use crate::deprecated::mutants::{Hunt, Run, Table};
+use starling_harness::mutants::Mutant;
 
 /// All mutants, in the order of the table.
 pub fn all() -> impl Iterator<Item = Mutant> {

@@ -1,71 +1,11 @@
 //! What can go from a plan of Starling. The [harness](starling_harness::shrink) does the cutting.
 
 use serde_json::Value;
-use starling_harness::shrink;
 
-use crate::plan::any::AnyPlan;
-use crate::plan::{ClusterPlan, Plan};
-use crate::subject::Store;
+use crate::plan::ClusterPlan;
 
 /// The most requests of which single fields are taken out.
 const DETAILED_MAX: usize = 50;
-
-/// The kinds of parts, in the order in which they are tried.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// Faults.
-    Faults,
-    /// Requests of clients.
-    Operations,
-    /// Changes of the ring.
-    Changes,
-    /// Nodes. What is asked of one that goes is asked of the first one.
-    Nodes,
-    /// Clients. The first one takes over what others asked.
-    Clients,
-    /// Settings, and what is special about a node, client, or request.
-    Details,
-    /// The length of faults, and of the run.
-    Times,
-}
-
-impl Kind {
-    /// All of them.
-    pub const ALL: [Kind; 7] = [
-        Kind::Faults,
-        Kind::Operations,
-        Kind::Changes,
-        Kind::Nodes,
-        Kind::Clients,
-        Kind::Details,
-        Kind::Times,
-    ];
-
-    /// The places in `plan` that may go. Each is a JSON pointer, and can go alone.
-    pub fn parts(self, plan: &Plan) -> Vec<String> {
-        self.common().parts(&Store::default(), &AnyPlan::Cluster(plan.whole()))
-    }
-
-    /// `plan` without `parts`, which are in the order of [`parts`](Self::parts). `None`: that is no
-    /// plan, or the same one.
-    pub fn without(self, plan: &Plan, parts: &[String]) -> Option<Plan> {
-        let plan = AnyPlan::Cluster(plan.whole());
-        let smaller = self.common().without(&Store::default(), &plan, parts)?;
-        smaller.cluster().map(|smaller| smaller.clone().into())
-    }
-
-    const fn common(self) -> shrink::Kind {
-        match self {
-            Kind::Faults => shrink::Kind::List("faults"),
-            Kind::Operations => shrink::Kind::List("operations"),
-            Kind::Changes => shrink::Kind::List("changes"),
-            Kind::Nodes => shrink::Kind::Nodes,
-            Kind::Clients => shrink::Kind::Clients,
-            Kind::Details => shrink::Kind::Details,
-            Kind::Times => shrink::Kind::Times,
-        }
-    }
-}
 
 /// `smaller` with no more replicas than nodes. With more it would fail for that reason alone.
 pub(crate) fn fit(larger: &ClusterPlan, mut smaller: ClusterPlan) -> Option<ClusterPlan> {
@@ -106,20 +46,41 @@ pub(crate) fn details(plan: &ClusterPlan) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use starling_harness::shrink::Kind;
+
     use super::*;
     use crate::machine::NodeNo;
-    use crate::plan;
+    use crate::plan::any::AnyPlan;
+    use crate::plan::{Operation, PlannedFault};
+    use crate::subject::Store;
+
+    const KINDS: [Kind; 7] = [
+        Kind::List("faults"),
+        Kind::List("operations"),
+        Kind::List("changes"),
+        Kind::Nodes,
+        Kind::Clients,
+        Kind::Details,
+        Kind::Times,
+    ];
+
+    fn without(plan: &ClusterPlan, kind: Kind, part: &str) -> Option<ClusterPlan> {
+        let plan = AnyPlan::Cluster(plan.clone());
+        kind.without(&Store::default(), &plan, &[part.to_owned()])?.cluster().cloned()
+    }
 
     #[test]
     fn every_part_of_many_plans_can_go_alone() {
         for seed in 0..60 {
-            let mut plan = plan::draw(seed);
+            let mut plan = ClusterPlan::draw_basic(seed);
             plan.operations.truncate(10);
-            for kind in Kind::ALL {
-                for part in kind.parts(&plan).into_iter().take(20) {
-                    let smaller = kind.without(&plan, std::slice::from_ref(&part));
+            for kind in KINDS {
+                let parts = kind.parts(&Store::default(), &AnyPlan::Cluster(plan.clone()));
+                for part in parts.into_iter().take(20) {
+                    let smaller = without(&plan, kind, &part);
                     assert!(smaller.is_some(), "seed {seed}: {part} of {kind:?}");
-                    let fits = |plan: Plan| plan.settings.replicas as usize <= plan.owners().len();
+                    let fits =
+                        |plan: ClusterPlan| plan.settings.replicas as usize <= plan.owners().len();
                     assert!(smaller.is_some_and(fits), "seed {seed}: too few nodes without {part}");
                 }
             }
@@ -128,22 +89,25 @@ mod tests {
 
     #[test]
     fn node_goes_with_its_faults_and_the_others_move_up() {
-        let has_room = |plan: &Plan| {
+        let has_room = |plan: &ClusterPlan| {
             plan.datacenters() == 1
                 && plan.changes.is_empty()
                 && plan.owners().len() > plan.settings.replicas as usize
         };
-        let plan = Plan { founding: None, ..(0..).map(plan::draw).find(has_room).unwrap() };
-        let of = |plan: &Plan, node: u32| {
-            let is_at = |op: &&plan::Operation| op.node == NodeNo(node);
+        let plan = ClusterPlan {
+            founding: None,
+            ..(0..).map(ClusterPlan::draw_basic).find(has_room).unwrap()
+        };
+        let of = |plan: &ClusterPlan, node: u32| {
+            let is_at = |op: &&Operation| op.node == NodeNo(node);
             plan.operations.iter().filter(is_at).count()
         };
-        let smaller = Kind::Nodes.without(&plan, &["/nodes/1".to_owned()]).unwrap();
+        let smaller = without(&plan, Kind::Nodes, "/nodes/1").unwrap();
         assert_eq!(smaller.nodes.len(), plan.nodes.len() - 1);
         assert_eq!(smaller.operations.len(), plan.operations.len());
         assert_eq!(of(&smaller, 1), of(&plan, 1) + of(&plan, 2), "n2 is gone");
         assert_eq!(of(&smaller, 2), of(&plan, 3), "n3 is n2 now");
-        let named = |fault: &&plan::Fault| fault.what.nodes() == [NodeNo(2)];
+        let named = |fault: &&PlannedFault| fault.what.nodes() == [NodeNo(2)];
         let alone = plan.faults.iter().filter(named).count();
         assert!(smaller.faults.len() <= plan.faults.len() - alone);
     }

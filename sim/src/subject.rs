@@ -1,15 +1,14 @@
 //! Starling as a [`Subject`] of the harness.
 
-use starling_harness::cli::WRONG_BUILD;
 use starling_harness::page::Story;
-use starling_harness::report::{Report, Verdict};
+use starling_harness::report::Report;
 use starling_harness::subject::{Catalog, Keeping, Search, Subject};
 use starling_harness::sweep::{Checks, Figures};
 
 use crate::plan::any::AnyPlan;
 use crate::plan::load::LoadPlan;
 use crate::plan::protocol::ProtocolPlan;
-use crate::plan::{self, Action, ClusterPlan, FaultKind, PlanError, SMALLEST};
+use crate::plan::{self, ClusterPlan, PlanError, SMALLEST, StoreFault};
 use crate::{events, mutants, oracle, searches, shrink, sweep};
 #[cfg(madsim)]
 use crate::{load, protocols, run};
@@ -60,7 +59,7 @@ impl Subject for Store {
             .filter(|_| !self.is_mixed());
         Catalog {
             invariants: oracle::names().map(str::to_owned).collect(),
-            faults: FaultKind::NAMES.into_iter().chain(later).collect(),
+            faults: StoreFault::NAMES.into_iter().chain(later).collect(),
             events: events.into_iter().map(str::to_owned).collect(),
             required: Vec::new(),
             lists: vec!["changes", "episodes"],
@@ -102,9 +101,6 @@ impl Subject for Store {
             AnyPlan::Protocol(plan) => protocols::run(plan, keeping),
             AnyPlan::Load(plan) => load::run(plan, keeping),
             AnyPlan::Cluster(plan) => {
-                if let Some(refusal) = refusal(plan, Workload::Store) {
-                    return (refusal, Vec::new());
-                }
                 let finished = run::run_version(plan, keeping.into(), self.before.as_ref());
                 (finished.report, finished.lines)
             }
@@ -113,7 +109,8 @@ impl Subject for Store {
 
     #[cfg(not(madsim))]
     fn run(&self, _plan: &AnyPlan, _keeping: Keeping) -> (Report, Vec<String>) {
-        (Report::broken(Verdict::Harness, WRONG_BUILD.to_owned()), Vec::new())
+        let why = starling_harness::cli::WRONG_BUILD.to_owned();
+        (Report::broken(starling_harness::report::Verdict::Harness, why), Vec::new())
     }
 
     #[cfg(not(madsim))]
@@ -126,12 +123,9 @@ impl Subject for Store {
         match plan {
             AnyPlan::Protocol(plan) => protocols::story(plan),
             AnyPlan::Load(plan) => load::story(plan),
-            AnyPlan::Cluster(plan) => match refusal(plan, Workload::Store) {
-                Some(refusal) => Story::new(plan, refusal, Vec::new()),
-                None => run::tell(plan, || {
-                    run::run_version(plan, run::Keeping::Trace, self.before.as_ref())
-                }),
-            },
+            AnyPlan::Cluster(plan) => run::tell(plan, || {
+                run::run_version(plan, run::Keeping::Trace, self.before.as_ref())
+            }),
         }
     }
 
@@ -182,28 +176,6 @@ impl Subject for Store {
     fn missed_floors(&self, checks: &Checks) -> Option<Vec<String>> {
         (!self.is_mixed()).then(|| sweep::floors::missed(checks))
     }
-}
-
-/// Whose operations a plan has.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Workload {
-    #[cfg(madsim)]
-    Store,
-    /// Those of a [`System`](crate::system::System).
-    Other,
-}
-
-/// A report that says why `plan` cannot run with `workload`; `None`: it can.
-pub(crate) fn refusal(plan: &ClusterPlan, workload: Workload) -> Option<Report> {
-    let is_other = plan.operations.iter().any(|op| op.action == Action::Ask);
-    let why = if !cfg!(madsim) {
-        WRONG_BUILD
-    } else if is_other != (workload == Workload::Other) && !plan.operations.is_empty() {
-        "this plan is for another server: run it with the program that wrote it"
-    } else {
-        return None;
-    };
-    Some(Report::broken(Verdict::Harness, why.to_owned()))
 }
 
 impl Store {

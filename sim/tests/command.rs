@@ -33,8 +33,8 @@ fn a_wrong_command_line_exits_with_64() {
 fn a_plan_is_printed_as_it_is_read() {
     let output = sim(&["plan", "17"]).output().unwrap();
     assert!(output.status.success(), "{}", text(&output));
-    let plan = starling_sim::plan::Scenario::from_json(&text(&output)).unwrap();
-    assert_eq!(plan, starling_sim::plan::Scenario::draw(17));
+    let plan = starling_sim::plan::ClusterPlan::from_json(&text(&output)).unwrap();
+    assert_eq!(plan, starling_sim::plan::ClusterPlan::draw(17));
 }
 
 /// `RUSTFLAGS` in the environment overrides what makes the simulated world; such a build says so.
@@ -61,7 +61,7 @@ fn a_plan_has_one_digest_alone_and_as_the_17th_of_a_sweep() {
     std::fs::create_dir_all(&elsewhere).unwrap();
     for seed in 0..17 {
         let file = folder.join(format!("{seed:02}.json"));
-        std::fs::write(file, short_plan(100 + seed).to_json()).unwrap();
+        std::fs::write(file, short_plan(100 + seed)).unwrap();
     }
     let last = folder.join("16.json");
 
@@ -129,7 +129,8 @@ fn the_demo_finds_shrinks_and_reports_its_bug() {
     assert!(output.status.success(), "{}", text(&output));
     let read = |name| std::fs::read_to_string(folder.join("target/sim-failures").join(name));
     let requests = |name| {
-        starling_sim::plan::Scenario::from_json(&read(name).unwrap()).unwrap().operations.len()
+        let plan: serde_json::Value = read(name).unwrap().parse().unwrap();
+        plan["operations"].as_array().unwrap().len()
     };
     assert!(requests("demo.min.json") < requests("demo.json"), "{}", text(&output));
     let page = read("demo.html").unwrap();
@@ -229,24 +230,14 @@ fn one_seed_misses_the_floors_and_the_summary_begins_with_three_invariants() {
     assert_eq!(titles, ["eventual consistency", "hinted handoff", "gossip detection"]);
 }
 
-/// The plan of a seed, cut to a tenth of its length.
+/// The plan of a seed, with a tenth of its requests.
 #[cfg(madsim)]
-fn short_plan(seed: u64) -> starling_sim::plan::Plan {
-    use starling_sim::plan::At;
-    let mut plan = starling_sim::plan::draw(seed);
-    plan.length.faults_ms /= 10;
-    plan.length.total_ms /= 10;
-    plan.operations.retain_mut(|operation| {
-        operation.at_ms /= 10;
-        operation.id % 10 == 0
-    });
-    for fault in &mut plan.faults {
-        fault.for_ms /= 10;
-        if let At::Ms(ms) = &mut fault.at {
-            *ms /= 10;
-        }
-    }
-    plan
+fn short_plan(seed: u64) -> String {
+    let plan = starling_sim::plan::ClusterPlan::draw(seed).to_json();
+    let mut plan: serde_json::Value = plan.parse().unwrap();
+    let operations = plan["operations"].as_array_mut().unwrap();
+    operations.retain(|operation| operation["id"].as_u64().unwrap() % 10 == 0);
+    plan.to_string()
 }
 
 #[cfg(madsim)]

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use starling_sim::report::{Report, Verdict};
-use starling_sim::sweep::{Options, alone, guarded, sweep};
+use starling_harness::report::{Report, Verdict};
+use starling_harness::sweep::{Options, alone, guarded, sweep};
 
 fn main() {
     // `cargo test NAME` filters by name; this program is one test, so any other name skips it.
@@ -26,7 +26,9 @@ const OPTIONS: Options =
     Options { jobs: 3, time_budget: None, case_limit: Duration::from_secs(120), keep_going: true };
 
 fn fine(text: &str) -> Report {
-    Report { simulated_ms: 7, ..Report::broken(Verdict::Ok, text.to_owned()) }
+    let mut report = Report::broken(Verdict::Ok, text.to_owned());
+    report.simulated_ms = 7;
+    report
 }
 
 fn run(cases: &[&'static str], options: Options) -> Vec<(&'static str, Report)> {

@@ -35,7 +35,7 @@ pub(super) fn coverage(arguments: &CoverageArguments) -> Result<u8, CommandError
             status.borrow_mut().clear();
             output::line(&format!("FAILED  {seed}: cargo sim replay {seed}"));
         }
-        coverage.add_run(report);
+        coverage.add(report);
     };
     let progress = |at: Progress| {
         status.borrow_mut().update(|| format!("{} of {total} runs", at.done));

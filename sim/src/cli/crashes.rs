@@ -3,7 +3,7 @@
 use super::CrashArguments;
 use crate::crash::{Tally, explore};
 use crate::output::{self, Status};
-use crate::report::Verdict;
+use starling_harness::report::Verdict;
 
 /// Tries the seeds and prints the numbers. Goes on after a finding.
 pub(super) fn crashes(arguments: &CrashArguments) -> u8 {

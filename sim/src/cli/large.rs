@@ -5,7 +5,7 @@ use std::time::Instant;
 use super::LargeArguments;
 use crate::measure::large::{COMPLETE_WITHIN, Large, LargeResult, Progress, run};
 use crate::output::{self, Status};
-use crate::sweep::guarded;
+use starling_harness::sweep::guarded;
 
 /// Runs the cluster, shows the progress, and prints the result.
 pub(super) fn large(arguments: &LargeArguments) -> u8 {

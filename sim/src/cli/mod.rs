@@ -26,8 +26,8 @@ use starling_world::spin;
 
 use crate::import::BundleError;
 use crate::output;
-use crate::report::Verdict;
 use crate::subject::{Store, StoreFlags};
+use starling_harness::report::Verdict;
 
 /// What people type to run this program: the alias in a checkout, else the program's name.
 fn name() -> &'static str {

@@ -3,11 +3,12 @@
 
 use super::StalenessArguments;
 
+use starling_harness::report::Verdict;
+
 use crate::{
     measure::regions::{self, DISTANCES, Measured},
     measure::staleness::{self, PAUSES_US, ROWS, Staleness},
     output,
-    report::Verdict,
 };
 
 /// Runs the measurements and prints their tables.

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use starling::http::date::rfc3339;
 
-use crate::plan::{ClientPlan, Length, Link, Links, Plan, PlanError, VERSION};
+use crate::plan::{ClientPlan, ClusterPlan, Length, Link, Links, VERSION};
 
 pub use bundle::{Bundle, BundleError};
 use cluster::Cluster;
@@ -35,7 +35,7 @@ const HEALING_MS: u64 = 20_000;
 #[derive(Debug)]
 pub struct Imported {
     /// The plan. It can run.
-    pub plan: Plan,
+    pub plan: ClusterPlan,
     /// What was taken over and what was not, a sentence each.
     pub notes: Vec<String>,
 }
@@ -89,7 +89,7 @@ pub fn import(bundle: &Bundle, longest: Duration) -> Result<Imported, BundleErro
         batch_max: None,
         pipeline_max: None,
     };
-    let mut plan = Plan {
+    let mut plan = ClusterPlan {
         version: VERSION,
         seed: 1,
         about: format!(
@@ -98,20 +98,17 @@ pub fn import(bundle: &Bundle, longest: Duration) -> Result<Imported, BundleErro
             rfc3339(window.to_us / 1_000),
             cluster.legend()
         ),
-        expect: None,
-        mutant: None,
-        rare: Vec::new(),
         length: Length { faults_ms, total_ms: faults_ms + HEALING_MS },
         nodes: cluster.nodes.clone(),
         settings: cluster.settings.clone(),
-        founding: None,
         links: links(),
         clients: vec![client; cluster.nodes.len()],
         changes,
         faults,
         operations,
+        ..ClusterPlan::default()
     };
-    if let Err(error) = check(&plan)
+    if let Err(error) = plan.check()
         && !plan.changes.is_empty()
     {
         notes.push(format!("not taken over: the changes of the ring, since this {error}"));
@@ -125,12 +122,8 @@ pub fn import(bundle: &Bundle, longest: Duration) -> Result<Imported, BundleErro
          replicas"
             .to_owned(),
     );
-    check(&plan)?;
+    plan.check()?;
     Ok(Imported { plan, notes })
-}
-
-fn check(plan: &Plan) -> Result<(), PlanError> {
-    Plan::from_json(&plan.to_json()).map(|_| ())
 }
 
 /// The links of a usual datacenter, and a usual distance between two.

@@ -14,7 +14,7 @@ use super::bundle::Bundle;
 use super::cluster::Cluster;
 use crate::events::node;
 use crate::machine::NodeNo;
-use crate::plan::{At, Fault, FaultKind};
+use crate::plan::{At, PlannedFault, StoreFault};
 
 /// A connection that broke at most this long before its member was suspected broke for the same
 /// reason.
@@ -51,7 +51,7 @@ pub(super) fn faults(
     cluster: &Cluster,
     window: Window,
     notes: &mut Vec<String>,
-) -> Vec<Fault> {
+) -> Vec<PlannedFault> {
     let nodes = NodeNo::first(cluster.nodes.len());
     let mut outages: Vec<Outage> = nodes
         .flat_map(|node| outages_of(node, &sightings(bundle, cluster, window, node)))
@@ -76,26 +76,26 @@ pub(super) fn faults(
             cluster.name(outage.node),
             seconds(for_ms)
         ));
-        Fault { id, at: At::Ms(at_ms), for_ms, what }
+        PlannedFault { id, at: At::Ms(at_ms), for_ms, what, aim: None }
     };
     (0..).zip(&outages).map(fault).collect()
 }
 
 /// The fault that has the same effect, and the same in words.
-fn what(outage: &Outage, for_ms: u64, nodes: usize) -> (FaultKind, &'static str) {
+fn what(outage: &Outage, for_ms: u64, nodes: usize) -> (StoreFault, &'static str) {
     let node = outage.node;
     if outage.has_stopped {
-        let stop = FaultKind::RollingRestart { nodes: vec![node], pause_ms: for_ms };
+        let stop = StoreFault::RollingRestart { nodes: vec![node], pause_ms: for_ms };
         return (stop, "was stopped");
     }
     if outage.has_restarted {
-        return (FaultKind::Crash { node }, "was killed");
+        return (StoreFault::Crash { node }, "was killed");
     }
     if outage.missed_by.len() + 1 == nodes {
-        return (FaultKind::Isolate { node, clients: false }, "was not heard by any other node");
+        return (StoreFault::Isolate { node, clients: false }, "was not heard by any other node");
     }
     let to = outage.missed_by.iter().copied().collect();
-    (FaultKind::OneWay { from: vec![node], to }, "was not heard by some nodes")
+    (StoreFault::OneWay { from: vec![node], to }, "was not heard by some nodes")
 }
 
 /// True if only nodes that were away themselves missed the member. A node that is cut off takes all

@@ -5,7 +5,7 @@ use std::time::Duration;
 use starling::http::date::rfc3339_us;
 
 use super::{Bundle, Imported, import};
-use crate::plan::{At, FaultKind, Level, Plan, RingChange};
+use crate::plan::{At, ClusterPlan, Level, RingChange, StoreFault};
 
 const LAST: Duration = Duration::from_secs(900);
 
@@ -37,7 +37,7 @@ fn bundle(events: &[(&str, u64, &str)]) -> Bundle {
 }
 
 /// What happens to which nodes, at which second, for how many milliseconds.
-fn faults(plan: &Plan) -> Vec<(FaultKind, At, u64)> {
+fn faults(plan: &ClusterPlan) -> Vec<(StoreFault, At, u64)> {
     plan.faults.iter().map(|fault| (fault.what.clone(), fault.at.clone(), fault.for_ms)).collect()
 }
 
@@ -59,7 +59,7 @@ fn killed_node_and_a_part_of_the_requests_are_in_the_plan() {
     )
     .unwrap();
     let [_, b, c] = [0, 1, 2].map(crate::machine::NodeNo::at_index);
-    assert_eq!(faults(&plan), [(FaultKind::Crash { node: b }, At::Ms(10_000), 30_000)]);
+    assert_eq!(faults(&plan), [(StoreFault::Crash { node: b }, At::Ms(10_000), 30_000)]);
     assert!(notes.contains(&"after 10.0 s, n2 (b) was killed for 30.0 s".to_owned()), "{notes:?}");
     assert_eq!((plan.settings.replicas, plan.settings.write_quorum), (2, Level::Count(2)));
     let joined = RingChange { at_ms: 25_000, join: vec![c], ..plan.changes[0].clone() };
@@ -80,7 +80,7 @@ fn node_that_is_cut_off_is_isolated_and_the_others_are_not() {
     let seen: Vec<_> = seen.iter().map(|(by, at, rest)| (*by, *at, rest.as_str())).collect();
     let plan = import(&bundle(&seen), LAST).unwrap().plan;
     let node = crate::machine::NodeNo(2);
-    let isolated = FaultKind::Isolate { node, clients: false };
+    let isolated = StoreFault::Isolate { node, clients: false };
     assert_eq!(faults(&plan), [(isolated, At::Ms(20_000), 15_000)]);
 }
 

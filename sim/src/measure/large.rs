@@ -28,8 +28,8 @@ use starling_world::{machine, time, trace};
 use super::nodes;
 use crate::events::{match_event, node, operator};
 use crate::machine::NodeNo;
-use crate::report::{Report, Verdict};
 use crate::run::cluster::observer_address;
+use starling_harness::report::{Report, Verdict};
 
 /// Longest time from the start until every node lists every other as up.
 pub const COMPLETE_WITHIN: Duration = Duration::from_secs(15);
@@ -111,12 +111,10 @@ pub fn run(large: Large, progress: impl FnMut(Progress) + Send + 'static) -> Lar
         (true, false) => Verdict::Ok,
     };
     let counters = finished.trace.counters().into_iter();
-    let report = Report {
-        digest: format!("{:032x}", finished.trace.digest()),
-        simulated_ms: u64::try_from(finished.simulated.as_millis()).unwrap_or(u64::MAX),
-        events: counters.map(|(kind, count)| (kind.to_owned(), count)).collect(),
-        ..Report::broken(verdict, findings.join("\n"))
-    };
+    let mut report = Report::broken(verdict, findings.join("\n"));
+    report.digest = format!("{:032x}", finished.trace.digest());
+    report.simulated_ms = u64::try_from(finished.simulated.as_millis()).unwrap_or(u64::MAX);
+    report.events = counters.map(|(kind, count)| (kind.to_owned(), count)).collect();
     LargeResult { report, complete: beliefs.complete, ready: beliefs.ready, gossip_bytes }
 }
 

@@ -1,9 +1,9 @@
 //! What happened to nodes and rings, for a failure that concerns no key.
 
+use super::Event;
 use super::names::Names;
 use super::step::{Step, Tone, shorten};
 use super::words::words;
-use super::{Asked, Event};
 use crate::events::{node, world};
 
 /// What several nodes do within this time is one step in the story of a cluster.
@@ -45,7 +45,6 @@ pub(super) fn cluster(names: &Names<'_>) -> Vec<Step> {
         tone: Tone::Plain,
     };
     let mut all: Vec<Step> = names.record.events.iter().filter(told).map(step).collect();
-    all.extend(names.record.asked.iter().flat_map(|asked| requests(names, asked)));
     all.sort_by_key(|step| step.at_ns);
     let mut steps: Vec<Step> = Vec::new();
     for step in all {
@@ -58,18 +57,4 @@ pub(super) fn cluster(names: &Names<'_>) -> Vec<Step> {
         }
     }
     shorten(steps)
-}
-
-/// A request to another server than Starling: its beginning and its end.
-fn requests(names: &Names<'_>, asked: &Asked) -> [Step; 2] {
-    let Asked { id, client, node, key, from_ns, to_ns, seen } = asked;
-    let who = || match names.client(*client) == names.observer() {
-        true => format!("{client}, the observer"),
-        false => client.to_string(),
-    };
-    let (begins, ends) = (format!("asks {node} for {key} (#{id})"), format!("#{id} saw {seen}"));
-    [
-        Step { at_ns: *from_ns, who: who(), text: begins, tone: Tone::Plain },
-        Step { at_ns: *to_ns, who: who(), text: ends, tone: Tone::Plain },
-    ]
 }

@@ -21,16 +21,14 @@ mod words;
 
 use serde_json::{Value, json};
 use starling::http::page::with_film;
-pub use starling_harness::page::{Event, PAGE_BYTES_MAX};
-use starling_harness::page::{Page, Request, Story, Told, step};
+use starling_harness::page::{Event, Request, Story, Told, step};
 use starling_harness::report::Report;
 
 use crate::events::{self, node};
 use crate::oracle::{self, answer, request};
-use crate::plan::{ClusterPlan, Plan};
+use crate::plan::ClusterPlan;
 
-pub use needed::fault as fault_in_words;
-pub use record::{Asked, Record};
+pub(crate) use record::Record;
 
 use focus::Focus;
 use names::Names;
@@ -45,68 +43,6 @@ const DOUBLE: [&str; 4] = [
     node::MintedUnder::NAME,
     node::ValueMinted::NAME,
 ];
-
-/// A run that is to be explained.
-#[derive(Debug)]
-pub struct Case<'a> {
-    /// The plan.
-    pub plan: &'a Plan,
-    /// The run.
-    pub record: &'a Record,
-    /// True if the plan has only what the failure needs.
-    pub is_minimal: bool,
-    /// What to do next, each with its command.
-    pub commands: Vec<(&'static str, String)>,
-}
-
-/// A run without some of the faults that passed.
-#[derive(Debug)]
-pub struct Passing {
-    /// What its plan lacks, in words.
-    pub without: String,
-    /// The run.
-    pub record: Record,
-}
-
-/// A run and what its page is about.
-#[derive(Debug)]
-pub struct Explanation<'a> {
-    case: Case<'a>,
-    story: Story,
-}
-
-impl<'a> Explanation<'a> {
-    /// Finds out what went wrong in `case`.
-    pub fn new(case: Case<'a>) -> Self {
-        Self { story: released_story(case.plan, case.record), case }
-    }
-
-    /// The verdict in one sentence.
-    pub fn sentence(&self) -> &str {
-        &self.story.sentence
-    }
-
-    /// The page, of at most [`PAGE_BYTES_MAX`]. `passing` is the nearest run that passed, if one
-    /// was found.
-    pub fn page(&self, passing: Option<&Passing>) -> String {
-        let passing =
-            passing.map(|run| (&*run.without, released_story(self.case.plan, &run.record)));
-        self.whole().html(passing.as_ref().map(|(without, story)| (*without, story)))
-    }
-
-    /// The essence: the verdict, the life of the key, and the commands.
-    pub fn text(&self) -> String {
-        self.whole().text()
-    }
-
-    fn whole(&self) -> Page<'_> {
-        Page { story: &self.story, is_minimal: self.case.is_minimal, commands: &self.case.commands }
-    }
-}
-
-fn released_story(plan: &Plan, record: &Record) -> Story {
-    story(&plan.whole(), record.typed_report(), record)
-}
 
 /// The run of `plan` that left `report` and `record`, in words.
 pub(crate) fn story(plan: &ClusterPlan, report: Report, record: &Record) -> Story {

@@ -9,7 +9,7 @@ pub(super) use starling_harness::page::list;
 use crate::events::Words;
 use crate::events::node::{ValueMinted, Word, WriteMinted};
 use crate::history::{KeyIndex, Kind, OpId, Operation, ValueId};
-use crate::machine::{ClientNo, NodeNo};
+use crate::machine::NodeNo;
 use crate::plan::ClusterPlan;
 
 use super::{Event, Record};
@@ -83,16 +83,6 @@ impl<'a> Names<'a> {
 
     pub(super) fn machine(&self, number: u32) -> String {
         self.plan.machine_name(number)
-    }
-
-    /// The machine's number of a client.
-    pub(super) fn client(&self, client: ClientNo) -> u32 {
-        self.plan.nodes.len() as u32 + client.0
-    }
-
-    /// The machine that reads the final copies.
-    pub(super) fn observer(&self) -> u32 {
-        (self.plan.nodes.len() + self.plan.clients.len()) as u32 + 1
     }
 
     pub(super) fn is_node(&self, machine: u32) -> bool {

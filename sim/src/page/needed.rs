@@ -3,17 +3,12 @@
 use starling_harness::plan::Cause;
 
 use crate::history::KeyIndex;
-use crate::plan::{Action, ClusterPlan, FaultKind, Level, NEVER_MS, Operation, StoreFault};
+use crate::plan::{Action, ClusterPlan, Level, NEVER_MS, Operation, StoreFault};
 
 use super::names::Names;
 
 /// The most requests that are listed one by one.
 const REQUESTS_MAX: usize = 12;
-
-/// What a fault does, in words.
-pub fn fault(what: &FaultKind) -> String {
-    words_of(&what.into())
-}
 
 pub(super) fn words_of(what: &StoreFault) -> String {
     match what.cause() {
@@ -41,9 +36,6 @@ pub(super) fn requests(names: &Names<'_>, key: Option<KeyIndex>) -> Vec<String> 
     told.extend(chosen.into_iter().map(|op| {
         let action = if op.is_renewal() { "patch" } else { op.action.name() }.replace('_', " ");
         let level = op.level.map_or(String::new(), |level| format!(", level {level}"));
-        if op.action == Action::Ask {
-            return format!("{} asks {} for {}", op.client, op.node, op.key);
-        }
         let target = if matches!(op.action, Action::List { .. }) { "the tag of " } else { "" };
         format!("{} asks {}: {action} {target}{}{level}", op.client, op.node, op.key)
     }));
@@ -63,10 +55,6 @@ pub(super) fn settings(plan: &ClusterPlan) -> Vec<String> {
     let (nodes, proxies) = (plan.nodes.len(), plan.nodes.iter().filter(|n| n.proxy).count());
     let spares = plan.nodes.iter().filter(|node| node.spare).count();
     add(true, format!("seed {}", plan.seed));
-    if plan.operations.iter().any(|op| op.action == Action::Ask) {
-        add(true, format!("{nodes} servers"));
-        return told;
-    }
     add(true, format!("{nodes} nodes, N is {}", settings.replicas));
     add(proxies > 0, format!("proxies among the nodes: {proxies}"));
     add(spares > 0, format!("spares among the nodes: {spares}"));

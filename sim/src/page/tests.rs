@@ -4,20 +4,20 @@
 mod browser;
 
 use starling::domain::key::Key;
+use starling_harness::page::{Event, PAGE_BYTES_MAX, Page};
+use starling_harness::report::{Finding, Report, Verdict};
 
 use crate::history::{
     Asked, Evidence, History, KeyIndex, KeyInfo, Kind, OpId, Operation, Outcome, ValueId,
 };
 use crate::machine::{ClientNo, NodeNo};
-use crate::oracle::Violation;
-use crate::plan::{self, Plan};
-use crate::report::{Report, Verdict};
+use crate::plan::ClusterPlan;
 
+use super::Record;
 use super::focus::{Focus, headline};
 use super::life::life;
 use super::names::Names;
 use super::step::Tone;
-use super::{Case, Event, Explanation, PAGE_BYTES_MAX, Record};
 
 /// What stands for the dot of the write, and for its value.
 const DOT: u64 = 1 << 40;
@@ -40,7 +40,7 @@ fn copy(at_ms: u64, machine: u32, dots: &[u64]) -> Vec<Event> {
 }
 
 /// A client writes v9, n1 takes it, n2 gets it. Then n2 is killed, and comes back without it.
-fn lost_write(plan: &Plan) -> Record {
+fn lost_write(plan: &ClusterPlan) -> Record {
     let client = plan.nodes.len() as u32 + 1;
     let label = 3 << 56;
     let events = [
@@ -88,35 +88,40 @@ fn lost_write(plan: &Plan) -> Record {
     };
     let (homes, fallbacks) = Default::default();
     let key = KeyInfo { name: "b/k".to_owned(), homes, fallbacks, last_write: false };
-    let violation = Violation {
-        point: 1,
-        key: Some(KeyIndex(0)),
-        ops: vec![OpId(0)],
-        explanation: "key b/k: the acked write #0 (v9) is lost. </script><b>&".to_owned(),
-        story: Vec::new(),
-    };
     Record {
-        report: Report::broken(Verdict::Safety, String::new()),
         evidence: Evidence {
             history: History { keys: vec![key], ops: vec![write] },
             ..Evidence::default()
         },
-        violations: vec![violation],
-        complaints: Vec::new(),
-        asked: Vec::new(),
         events: events.concat(),
         values: vec![(VALUE, ValueId(9))],
         film: Vec::new(),
     }
 }
 
+/// A finding of `invariant` about the write of [`lost_write`].
+fn finding(invariant: &str) -> Finding {
+    let mut finding = Finding::new("key b/k: the acked write #0 (v9) is lost. </script><b>&");
+    finding.invariant = Some(invariant.to_owned());
+    finding.key = Some("b/k".to_owned());
+    finding.requests = vec![0];
+    finding.clients = vec![ClientNo(1)];
+    finding.at_ns = Some(4_000_000);
+    finding
+}
+
+fn failing(finding: Finding) -> Report {
+    let mut report = Report::broken(Verdict::Safety, String::new());
+    report.set_findings(vec![finding]);
+    report
+}
+
 #[test]
 fn the_life_of_a_lost_write_names_the_node_that_lost_it() {
-    let plan = plan::draw(1);
+    let plan = ClusterPlan::draw_basic(1);
     let record = lost_write(&plan);
-    let whole = plan.whole();
-    let names = Names::new(&whole, &record);
-    let lead = record.typed_report().findings()[0].clone();
+    let names = Names::new(&plan, &record);
+    let lead = finding("lost-write");
     assert_eq!(headline(&names, &lead).0, "The acked write v9 of key b/k was lost.");
     let focus = Focus::new(&names, Some(&lead));
     let steps = life(&names, &focus);
@@ -138,48 +143,37 @@ fn the_life_of_a_lost_write_names_the_node_that_lost_it() {
 
 #[test]
 fn a_replaced_write_is_not_lost() {
-    let plan = plan::draw(1);
+    let plan = ClusterPlan::draw_basic(1);
     let mut record = lost_write(&plan);
     record.events.push(event(7, 2, "sibling_dropped", word(), DOT));
+    let names = Names::new(&plan, &record);
     // Another promise, which does not say that the write was lost.
-    record.violations[0].point = 6;
-    let whole = plan.whole();
-    let names = Names::new(&whole, &record);
-    let steps = life(&names, &Focus::new(&names, record.typed_report().findings().first()));
+    let steps = life(&names, &Focus::new(&names, Some(&finding("stale-read"))));
     assert_eq!(steps.last().map(|step| step.tone), Some(Tone::Less));
 }
 
 #[test]
 fn a_page_follows_the_key_of_its_finding_and_not_one_in_its_words() {
-    let plan = plan::draw(1);
+    let plan = ClusterPlan::draw_basic(1);
     let record = lost_write(&plan);
     let key_of = |text: &str, key: Option<&str>| {
-        let mut finding = starling_harness::report::Finding::new(text);
+        let mut finding = Finding::new(text);
         finding.key = key.map(str::to_owned);
-        let mut report = record.typed_report();
-        report.set_findings(vec![finding]);
-        super::story(&plan.whole(), report, &record).key
+        super::story(&plan, failing(finding), &record).key
     };
     assert_eq!(key_of("n2 still holds it", Some("b/k")).as_deref(), Some("b/k"));
     assert_eq!(key_of("n2 says that b/k is fine, and does not start", None), None);
 }
 
-#[test]
-fn a_complaint_in_a_released_record_names_its_key_in_words() {
-    let complaints = vec!["all data has moved, and n2 still holds b/k".to_owned()];
-    let record = Record { violations: Vec::new(), complaints, ..lost_write(&plan::draw(1)) };
-    assert_eq!(record.typed_report().findings()[0].key.as_deref(), Some("b/k"));
-    assert_eq!(record.lead(), None);
-}
-
-fn page(plan: &Plan, record: &Record) -> String {
+fn page(plan: &ClusterPlan, record: &Record) -> String {
     let commands = vec![("again", "cargo sim replay <i>1".to_owned())];
-    Explanation::new(Case { plan, record, is_minimal: false, commands }).page(None)
+    let story = super::story(plan, failing(finding("lost-write")), record);
+    Page { story: &story, is_minimal: false, commands: &commands }.html(None)
 }
 
 #[test]
 fn data_cannot_end_the_script_of_a_page() {
-    let plan = plan::draw(1);
+    let plan = ClusterPlan::draw_basic(1);
     let record = lost_write(&plan);
     let page = page(&plan, &record);
     assert_eq!(page.matches("</script>").count(), 3, "the data and two scripts");
@@ -189,7 +183,7 @@ fn data_cannot_end_the_script_of_a_page() {
 
 #[test]
 fn a_long_run_makes_a_page_that_is_not_too_large() {
-    let plan = plan::draw(1);
+    let plan = ClusterPlan::draw_basic(1);
     let mut record = lost_write(&plan);
     // Each of them has words of its own, which is the worst case.
     let many = (0..200_000).map(|n| event(8 + n, 3, "disk_write", 0, u64::MAX - n));

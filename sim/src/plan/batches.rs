@@ -11,10 +11,7 @@ impl Operation {
         match self.action {
             Action::Get => self.after_ms.unwrap_or(0) == 0,
             Action::Put { .. } | Action::Brim { .. } | Action::Delete { .. } => !self.is_renewal(),
-            Action::Update { .. }
-            | Action::List { .. }
-            | Action::ListBucket { .. }
-            | Action::Ask => false,
+            Action::Update { .. } | Action::List { .. } | Action::ListBucket { .. } => false,
         }
     }
 }

@@ -1,8 +1,6 @@
-//! The plan of a run with a whole cluster. Released programs see it as a [`Plan`] or
-//! a [`Scenario`](super::Scenario).
+//! The plan of a run with a whole cluster.
 
 use serde::{Deserialize, Serialize};
-use starling::domain::key::Key;
 use starling_harness::plan::{Guards, Reseed};
 
 use super::access::Access;
@@ -11,8 +9,8 @@ use super::deadlines::Deadline;
 use super::extras::{ChangeOption, Creation, Crowd, Names, Neighbor, Registers, Stop};
 use super::outage::Outage;
 use super::{
-    ClientPlan, Expect, Founding, Length, Links, NodePlan, Operation, Plan, PlannedFault,
-    RingChange, Settings, StoreFault,
+    ClientPlan, Expect, Founding, Length, Links, NodePlan, Operation, PlannedFault, RingChange,
+    Settings, StoreFault,
 };
 use crate::machine::{ClientNo, NodeNo};
 
@@ -44,7 +42,7 @@ pub struct ClusterPlan {
     pub(crate) length: Length,
     /// The nodes, in the order of their numbers: the first is n1.
     pub(crate) nodes: Vec<NodePlan>,
-    /// The settings that all nodes share. Plans for another server than Starling have none.
+    /// The settings that all nodes share.
     #[serde(default)]
     pub(crate) settings: Settings,
     /// How the cluster starts; `None`: every node gets the list of all nodes.
@@ -159,14 +157,6 @@ impl ClusterPlan {
         (1..=self.nodes.len() as u32 + 1).filter(inside).count() as u32
     }
 
-    /// The partition of the key with this name; `None`: it is not the name of a key.
-    pub(crate) fn partition_of(&self, name: &str) -> Option<u32> {
-        let (bucket, name) = name.split_once('/')?;
-        let token = Key::new(bucket, name).ok()?.token().0;
-        let partition = token.checked_shr(64 - self.settings.partitions.ilog2()).unwrap_or(0);
-        u32::try_from(partition).ok()
-    }
-
     /// All keys that operations touch, sorted, each once.
     pub(crate) fn keys(&self) -> Vec<String> {
         let mut keys: Vec<String> = self.operations.iter().map(|op| op.key.clone()).collect();
@@ -180,9 +170,30 @@ impl ClusterPlan {
         &self.faults[..self.faults.partition_point(|fault| fault.what.is_basic())]
     }
 
-    /// Only what a released [`Plan`] can hold: no options, no aims, and basic faults alone.
+    /// The plan without options and aims, and with basic faults alone.
     pub(crate) fn into_basic(self) -> Self {
-        Plan::from(self).whole()
+        let mut faults = self.basic_faults().to_vec();
+        for fault in &mut faults {
+            fault.aim = None;
+        }
+        Self {
+            version: self.version,
+            seed: self.seed,
+            about: self.about,
+            expect: self.expect,
+            mutant: self.mutant,
+            rare: self.rare,
+            length: self.length,
+            nodes: self.nodes,
+            settings: self.settings,
+            founding: self.founding,
+            links: self.links,
+            clients: self.clients,
+            changes: self.changes,
+            faults,
+            operations: self.operations,
+            ..Self::default()
+        }
     }
 
     /// Adds `fault` in its place in the list.

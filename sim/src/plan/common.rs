@@ -2,7 +2,7 @@
 
 use starling_harness::plan::{self as common, Cause, Header, Place, Stage};
 
-use super::{Action, At, ClusterPlan, Moment, PlannedFault, Trigger};
+use super::{Action, ClusterPlan, PlannedFault};
 
 impl common::Plan for ClusterPlan {
     fn header(&self) -> Header {
@@ -56,7 +56,6 @@ impl common::Plan for ClusterPlan {
                 Action::Delete { .. } => "delete",
                 Action::Put { .. } | Action::Brim { .. } => "put",
                 Action::Update { .. } => "update",
-                Action::Ask => "ask",
             };
             (op.at_ms, kind.to_owned())
         });
@@ -71,24 +70,11 @@ impl common::Plan for ClusterPlan {
 impl PlannedFault {
     /// The same for the harness.
     fn common(&self) -> common::Fault<Cause> {
-        let at = match self.at {
-            At::Ms(ms) => common::At::Ms(ms),
-            At::On(Trigger { event, machine, count, after_us }) => {
-                let event = event.name().to_owned();
-                common::At::On(common::Trigger { event, machine, count, after_us })
-            }
-        };
-        common::Fault { id: self.id, at, for_ms: self.for_ms, what: self.what.cause() }
-    }
-
-    /// A fault that the harness has drawn; `None`: the store lacks its event.
-    pub(super) fn of_common(common::Fault { id, at, for_ms, what }: common::Fault) -> Option<Self> {
-        let at = match at {
-            common::At::Ms(ms) => At::Ms(ms),
-            common::At::On(common::Trigger { event, machine, count, after_us }) => {
-                At::On(Trigger { event: Moment::try_from(event).ok()?, machine, count, after_us })
-            }
-        };
-        Some(Self { id, at, for_ms, what: what.into(), aim: None })
+        common::Fault {
+            id: self.id,
+            at: self.at.clone(),
+            for_ms: self.for_ms,
+            what: self.what.cause(),
+        }
     }
 }

@@ -14,8 +14,6 @@ mod extras;
 mod fault;
 mod incidents;
 mod odd;
-
-mod other;
 mod outages;
 mod races;
 mod renewals;
@@ -228,7 +226,7 @@ pub(super) fn scenario(seed: u64, profile: Profile) -> ClusterPlan {
 
 impl ClusterPlan {
     /// The plan of `seed`.
-    pub(crate) fn draw(seed: u64) -> Self {
+    pub fn draw(seed: u64) -> Self {
         scenario(seed, Profile::Full)
     }
 

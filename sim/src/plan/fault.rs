@@ -1,10 +1,10 @@
 //! The faults of a plan: what goes wrong, when, and for how long.
 
 use crate::events::{self, node, world};
-use crate::machine::{Machine, NodeNo};
+use crate::machine::NodeNo;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use starling_harness::internal::Aim;
-use starling_harness::plan::{self as common, Cause, Field};
+use starling_harness::plan::{self as common, At, Cause, Field};
 
 /// One fault. Faults may overlap. Where two set the same thing, the later one wins until it ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,31 +19,6 @@ pub(crate) struct PlannedFault {
     /// The step for which it waits after `at`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) aim: Option<Aim>,
-}
-
-/// When a fault begins.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum At {
-    /// This many milliseconds after every node was ready.
-    Ms(u64),
-    /// Right after a machine did something.
-    On(Trigger),
-}
-
-/// The moment right after a machine did `event` for the `count`th time since every node was ready.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Trigger {
-    /// The event.
-    pub event: Moment,
-    /// The machine.
-    pub machine: Machine,
-    /// The number of the event, from 1.
-    pub count: u64,
-    /// The delay after the event, in simulated microseconds.
-    #[serde(default, skip_serializing_if = "super::is_default")]
-    pub after_us: u64,
 }
 
 /// An event that can begin a fault: any that a node notes, and some of disks and clients.
@@ -228,53 +203,25 @@ impl Field for super::Comeback {
     }
 }
 
-/// Declares [`StoreFault`] with all rows of the harness's table of faults and with Starling's own
-/// rows, and the released enum with those of them that it had.
+/// Declares [`StoreFault`] with all rows of the harness's table of faults, and with Starling's own.
 macro_rules! declare {
-    ($(#[$outer:meta])* pub enum $released:ident $own:tt
-     enum Released { $($basic:tt)* } enum Later { $($later:tt)* }) => {
-        declare! { $(#[$outer])* pub enum $released $own { $($basic)* } }
-        declare! {
-            /// What a fault does: any kind of the harness, or one of Starling's own.
-            #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-            #[serde(rename_all = "snake_case", deny_unknown_fields)]
-            pub(crate) enum StoreFault $own { $($basic)* $($later)* }
-        }
-        declare! { impl StoreFault $own { $($basic)* $($later)* } }
-    };
-    ($(#[$outer:meta])* $vis:vis enum $kind:ident { $(
-        $(#[$doc:meta])* $own:ident { $($fields:tt)* } = Row {
-            name: $name:literal,
-            words: $words:expr,
-            $(check: $check:expr,)?
-        },
-    )* } { $($(#[$common_doc:meta])* $common:ident $common_fields:tt = Row $columns:tt,)* }) => {
-        $(#[$outer])*
-        $vis enum $kind {
-            $($(#[$common_doc])* $common $common_fields,)*
-            $($(#[$doc])* $own { $($fields)* },)*
-        }
-
-        impl $kind {
-            const fn row_name(&self) -> &'static str {
-                match self {
-                    $(Self::$common { .. } => starling_harness::Fault::$common.name(),)*
-                    $(Self::$own { .. } => $name,)*
-                }
-            }
-        }
-    };
-    (impl $kind:ident { $(
+    ($(#[$outer:meta])* pub(crate) enum $kind:ident { $(
         $(#[$doc:meta])* $own:ident { $($(#[$about:meta])* $field:ident: $type:ty,)* } = Row {
             name: $name:literal,
             words: $words:expr,
             $(check: $check:expr,)?
         },
-    )* } { $(
+    )* } $(
         $(#[$common_doc:meta])* $common:ident {
             $($(#[$common_about:meta])* $common_field:ident: $common_type:ty,)*
         } = Row $columns:tt,
-    )* }) => {
+    )*) => {
+        $(#[$outer])*
+        pub(crate) enum $kind {
+            $($(#[$common_doc])* $common { $($(#[$common_about])* $common_field: $common_type,)* },)*
+            $($(#[$doc])* $own { $($(#[$about])* $field: $type,)* },)*
+        }
+
         impl From<common::FaultKind> for $kind {
             fn from(kind: common::FaultKind) -> Self {
                 match kind {
@@ -288,6 +235,14 @@ macro_rules! declare {
 
         #[expect(unused_variables, reason = "a column need not use every field")]
         impl $kind {
+            /// The name in plans and reports.
+            pub(crate) const fn name(&self) -> &'static str {
+                match self {
+                    $(Self::$common { .. } => starling_harness::Fault::$common.name(),)*
+                    $(Self::$own { .. } => $name,)*
+                }
+            }
+
             /// The fault as the harness sees it.
             pub(crate) fn cause(&self) -> Cause {
                 match self.clone() {
@@ -323,10 +278,10 @@ macro_rules! declare {
 starling_harness::fault_kinds! { declare! {
 /// What a fault does. It leaves links between nodes and clients alone unless it says otherwise.
 ///
-/// It has the kinds of the harness up to release 8b81fa9f, and Starling's own.
+/// It has all kinds of the harness, and Starling's own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum FaultKind {
+pub(crate) enum StoreFault {
     /// One of the node's tables is damaged, if it has any. To cut or remove a file, the process is
     /// killed first; it starts again when the fault ends.
     DamagedTable {
@@ -401,26 +356,14 @@ pub enum FaultKind {
 } }
 
 impl StoreFault {
-    /// The name in plans and reports.
-    pub(crate) const fn name(&self) -> &'static str {
-        self.row_name()
-    }
-
-    /// True for the kinds of [`FaultKind::NAMES`], from which seeds draw their mixes and bursts.
+    /// True for the kinds of [`StoreFault::NAMES`], from which seeds draw their mixes and bursts.
     /// Each other kind has a feature of its own, and further features take no account of it.
     pub(crate) fn is_basic(&self) -> bool {
-        FaultKind::NAMES.contains(&self.name())
-    }
-}
-
-impl FaultKind {
-    /// The name in plans and reports.
-    pub const fn name(&self) -> &'static str {
-        self.row_name()
+        StoreFault::NAMES.contains(&self.name())
     }
 
     /// The names of all kinds, in the order in which seeds draw from them.
-    pub const NAMES: [&'static str; 33] = [
+    pub(crate) const NAMES: [&'static str; 33] = [
         "partition",
         "one_way",
         "isolate",
@@ -455,17 +398,6 @@ impl FaultKind {
         "copied_folder",
         "cluster_restore",
     ];
-
-    /// The names of those that any server should bear. Those that are left out make the disk fail
-    /// or forget what was synced, or are about what only Starling's node has.
-    pub const OF_ANY_SERVER: [&'static str; 20] = {
-        let (mut names, mut at) = ([""; 20], 0);
-        while at < names.len() {
-            names[at] = starling_harness::Fault::ALL[at].name();
-            at += 1;
-        }
-        names
-    };
 }
 
 /// A kind of fault that seeds draw, and that is not [basic](StoreFault::is_basic).

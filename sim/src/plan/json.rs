@@ -10,7 +10,7 @@ use starling_harness::plan::Header;
 use starling_harness::plan::text::{self, field, lines, object};
 use starling_harness::plan::{Fault, Plan as _};
 
-use super::{Action, ClusterPlan, Level, PlanError, Settings};
+use super::{At, ClusterPlan, Level, Moment, PlanError, Settings};
 use crate::events;
 use crate::machine::{ClientNo, NodeNo};
 use crate::mutants;
@@ -58,7 +58,10 @@ pub(super) fn check_preamble(
 
 impl ClusterPlan {
     /// Reads a plan file and checks that it can run.
-    pub(crate) fn from_json(text: &str) -> Result<Self, PlanError> {
+    ///
+    /// # Errors
+    /// [`PlanError`] says what to correct.
+    pub fn from_json(text: &str) -> Result<Self, PlanError> {
         let mut plan: Self = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
         plan.guards.events = plan.guards.events.into_iter().map(events::present_name).collect();
         plan.sort_faults();
@@ -67,7 +70,7 @@ impl ClusterPlan {
     }
 
     /// The plan file; ends with a newline.
-    pub(crate) fn to_json(&self) -> String {
+    pub fn to_json(&self) -> String {
         let mut fields = text::header(self.version, &self.header());
         if !self.rare.is_empty() {
             fields.push(field("rare", &self.rare));
@@ -147,7 +150,7 @@ impl ClusterPlan {
         let mut ids = BTreeSet::new();
         for operation in &self.operations {
             let (bucket, name) = operation.key.split_once('/').unwrap_or_default();
-            if operation.action != Action::Ask && (bucket.is_empty() || name.is_empty()) {
+            if bucket.is_empty() || name.is_empty() {
                 return Err(format!("key \"{}\" is not of the form bucket/key", operation.key));
             }
             self.check_node(operation.node)?;
@@ -180,6 +183,9 @@ impl ClusterPlan {
         let causes = self.faults();
         Fault::check_all(&causes, &self.stage())?;
         for (fault, cause) in self.faults.iter().zip(&causes) {
+            if let At::On(trigger) = &fault.at {
+                Moment::try_from(trigger.event.clone())?;
+            }
             if let Some(aim) = fault.aim {
                 aim.check(fault.id, &cause.at, self.nodes.len())?;
             }

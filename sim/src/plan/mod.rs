@@ -14,10 +14,6 @@
 //! Not in the plan: packet delays, and which unsynced writes survive a power loss. They follow from
 //! `seed` and from the name of what they concern.
 
-// Release 4ed1480 had them here.
-#[doc(hidden)]
-pub use crate::machine::{ClientNo, Machine, NodeNo};
-
 #[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs use all of it"))]
 pub(crate) mod access;
 pub(crate) mod any;
@@ -43,16 +39,17 @@ mod tests;
 use serde::{Deserialize, Serialize};
 use starling_harness::plan::is_default;
 
-pub use crate::deprecated::plan::{Fault, Plan, Scenario, draw, draw_for};
-pub(crate) use cluster::ClusterPlan;
+use crate::machine::NodeNo;
+
+pub use cluster::ClusterPlan;
 pub use draw::SMALLEST;
 pub(crate) use draw::small::SMALL_SEEDS;
-pub use fault::{At, Damage, FaultKind, Kept, Moment, Trigger};
+pub use fault::{Damage, Kept, Moment};
 pub(crate) use fault::{PlannedFault, StoreFault};
 pub use operation::{Action, Context, Level, Operation};
 pub use restore::{Comeback, Directory, TableDamage};
 pub use ring::RingChange;
-pub use starling_harness::plan::{Expect, Length, Link, Links, PlanError};
+pub use starling_harness::plan::{At, Expect, Length, Link, Links, PlanError, Trigger};
 
 /// The version of the format. Files of another version are refused.
 pub const VERSION: u32 = starling_harness::plan::VERSION;
@@ -263,10 +260,6 @@ impl Default for Settings {
 }
 
 impl Settings {
-    pub(crate) fn are_default(&self) -> bool {
-        *self == Self::default()
-    }
-
     /// True if a limit is so small that nodes may refuse requests for that reason alone.
     pub fn is_tight(&self) -> bool {
         self.peer_queue_bytes.is_some()

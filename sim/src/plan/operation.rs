@@ -75,8 +75,6 @@ pub enum Action {
         /// The context that goes with the deletion.
         context: Context,
     },
-    /// Asks [another server](crate::system) than Starling, whose clients know what.
-    Ask,
 }
 
 /// Which context goes with a write.
@@ -140,7 +138,6 @@ impl Action {
             Action::List { .. } => "list",
             Action::ListBucket { .. } => "list_bucket",
             Action::Delete { .. } => "delete",
-            Action::Ask => "ask",
         }
     }
 }

@@ -6,6 +6,7 @@ use starling_harness::plan::Plan as _;
 
 use super::any::AnyPlan;
 use super::*;
+use crate::machine::ClientNo;
 
 #[test]
 fn every_fault_kind_action_and_setting_is_drawn_within_250_seeds() {
@@ -51,10 +52,10 @@ fn every_fault_kind_action_and_setting_is_drawn_within_250_seeds() {
             strict += u32::from(operation.sloppy == Some(false));
         }
     }
-    for name in FaultKind::NAMES {
+    for name in StoreFault::NAMES {
         assert!(kinds.get(name).is_some_and(|times| *times > 8), "{name}: {kinds:?}");
     }
-    assert_eq!(kinds.len(), FaultKind::NAMES.len(), "a fault's name is missing in NAMES");
+    assert_eq!(kinds.len(), StoreFault::NAMES.len(), "a fault's name is missing in NAMES");
     assert_eq!(actions.len(), 12, "{actions:?}");
     assert!(calm > 4 && tied > 5 && strict > 1_000, "{calm} calm, {tied} tied, {strict} strict");
     assert!((2..=10).all(|size| sizes.contains_key(&size)), "{sizes:?}");
@@ -75,7 +76,6 @@ fn a_drawn_fault_is_the_same_for_the_harness() {
         assert_eq!(serde_json::json!(common), serde_json::json!(what));
         assert_eq!((common.nodes(), &StoreFault::from(common)), (what.nodes(), what));
     }
-    assert_eq!(FaultKind::OF_ANY_SERVER.last(), Some(&"slow_disk"));
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn a_plan_survives_its_own_text() {
 }
 
 #[test]
-fn a_scenario_keeps_faults_that_a_plan_lacks_in_the_same_list() {
+fn faults_of_the_harness_are_checked_like_those_of_the_store() {
     // Faults of addresses are not valid without the extra `names`.
     let fits = |one: &ClusterPlan| one.to_json().contains("short_io") && one.names.is_none();
     let scenario = (0..).map(ClusterPlan::draw).find(fits).unwrap();
@@ -133,27 +133,6 @@ fn a_scenario_keeps_faults_that_a_plan_lacks_in_the_same_list() {
     };
     assert!(refusal(r#""short_io":{"share""#).contains("unknown field `share`"));
     assert!(refusal(r#""client_slow_link":{"node":"n99","extra_ms""#).ends_with("no node n99"));
-    let bare = ClusterPlan { faults: scenario.faults.clone(), ..scenario.into_basic() };
-    assert!(Plan::from_json(&bare.to_json()).unwrap_err().to_string().contains("`Plan` lacks"));
-}
-
-#[test]
-fn the_released_views_of_a_plan_lose_nothing() {
-    for seed in 0..40 {
-        let (mut whole, mut scenario) = (ClusterPlan::draw(seed), Scenario::draw(seed));
-        assert_eq!(scenario.whole(), whole);
-        assert_eq!(scenario.faults.len(), whole.basic_faults().len());
-        if !scenario.faults.is_empty() {
-            scenario.faults.remove(0);
-            whole.faults.remove(0);
-        }
-        (scenario.seed, whole.seed) = (7, 7);
-        assert_eq!(scenario.to_json(), whole.to_json());
-
-        let basic = draw(seed);
-        assert_eq!(basic.whole(), ClusterPlan::draw_basic(seed));
-        assert_eq!(Plan::from_json(&basic.to_json()).unwrap(), basic);
-    }
 }
 
 #[test]
@@ -198,6 +177,13 @@ fn plans_that_cannot_run_are_refused_by_name() {
     insta::assert_snapshot!(refusal(|p| p.mutant = Some("typo".into())), @r#"plan cannot run: there is no mutant "typo": `cargo sim mutants --list` shows all"#);
     insta::assert_snapshot!(refusal(|p| p.settings.partitions = 3), @"plan cannot run: 3 partitions: use a power of two");
     insta::assert_snapshot!(refusal(|p| p.nodes.iter_mut().for_each(|n| n.proxy = true)), @"plan cannot run: it needs a node that keeps data");
+    let unknown_event = |plan: &mut ClusterPlan| {
+        let machine = NodeNo(1).into();
+        let at = At::On(Trigger { event: "typo".to_owned(), machine, count: 1, after_us: 0 });
+        let what = StoreFault::Crash { node: NodeNo(1) };
+        plan.faults = vec![PlannedFault { id: 0, at, for_ms: 1, what, aim: None }];
+    };
+    insta::assert_snapshot!(refusal(unknown_event), @r#"plan cannot run: no event is called "typo": `cargo sim replay SEED -v` shows events"#);
     let flap = |period_ms| {
         let mut plan = plan.clone();
         let what = StoreFault::FlappingLink { from: NodeNo(1), to: NodeNo(2), period_ms };

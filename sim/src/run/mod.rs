@@ -28,8 +28,6 @@
 //! All of it runs inside the simulated world, on one thread. The locks are here because futures
 //! must be `Send`. None is held across an await.
 
-pub use super::deprecated::in_run::*;
-
 #[cfg(test)]
 mod api_coverage;
 mod budget;
@@ -65,9 +63,9 @@ use crate::machine::NodeNo;
 use crate::measure::quality::Quality;
 use crate::observed::Observed;
 
-use crate::oracle::{self, Violation};
+use crate::oracle;
 use crate::page::Record;
-use crate::plan::{ClusterPlan, Plan, Scenario, StoreFault};
+use crate::plan::{ClusterPlan, StoreFault};
 use crate::report::Measured;
 
 pub use cluster::mixed::Boot;
@@ -120,21 +118,6 @@ impl From<subject::Keeping> for Keeping {
     }
 }
 
-/// Runs `plan` with Starling's nodes and judges it.
-pub fn run(plan: &Plan, keeping: Keeping) -> Ended {
-    run_nodes(&plan.whole(), keeping, Arc::new(Starling))
-}
-
-/// Runs all that a plan file holds with Starling's nodes, and judges it.
-pub fn run_scenario(plan: &Scenario, keeping: Keeping) -> Ended {
-    run_nodes(&plan.whole(), keeping, Arc::new(Starling))
-}
-
-/// Runs `plan` with nodes of today's version and of the one that `before` boots.
-pub fn run_mixed(plan: &Plan, keeping: Keeping, before: &Boot) -> Ended {
-    run_version(&plan.whole(), keeping, Some(before)).into_ended()
-}
-
 /// Runs `plan` with today's nodes, and with earlier ones if `before` boots them. A panic ends the
 /// run with the verdict `crash`.
 pub(crate) fn run_version(plan: &ClusterPlan, keeping: Keeping, before: Option<&Boot>) -> Finished {
@@ -153,70 +136,32 @@ pub(crate) fn tell(plan: &ClusterPlan, run: impl FnOnce() -> Finished) -> Story 
         let finished = run();
         (finished.report, finished.remains)
     });
-    let own = crate::report::Report::from(report.clone());
-    let record = remains.map_or(Record::broken(own.clone()), |remains| remains.record(own));
+    let record = remains.map(Remains::record).unwrap_or_default();
     crate::page::story(plan, report, &record)
 }
 
-/// Runs `plan` with `nodes` that answer as Starling's do.
-fn run_nodes(plan: &ClusterPlan, keeping: Keeping, nodes: Arc<dyn Nodes>) -> Ended {
-    execute(plan, keeping, nodes, None).into_ended()
-}
-
 /// A run that is over and was judged.
-#[derive(Debug)]
-pub struct Ended {
-    /// The result.
-    pub report: crate::report::Report,
-    /// The lines that were kept for people.
-    pub lines: Vec<String>,
-    remains: Remains,
-}
-
-impl Ended {
-    /// All that is known of the run.
-    pub fn record(self) -> Record {
-        self.remains.record(self.report)
-    }
-}
-
-/// An [`Ended`] with the report of the harness, which is the one that this crate works with.
 pub(crate) struct Finished {
     pub(crate) report: Report,
+    /// The lines that were kept for people.
     pub(crate) lines: Vec<String>,
     pub(crate) remains: Remains,
-    panic: Option<Box<dyn std::any::Any + Send>>,
-}
-
-impl Finished {
-    /// Passes on the panic that ended the run, if one did.
-    fn into_ended(self) -> Ended {
-        let Self { report, lines, remains, panic } = self;
-        let ended = Ended { report: report.into(), lines, remains };
-        panic.map_or(ended, |panic| std::panic::resume_unwind(panic))
-    }
 }
 
 /// What a run leaves for its page.
 #[derive(Debug)]
 pub(crate) struct Remains {
     driven: Driven,
-    violations: Vec<Violation>,
     trace: Trace,
 }
 
 impl Remains {
-    pub(crate) fn record(self, report: crate::report::Report) -> Record {
-        let Self { driven, violations, trace } = self;
+    fn record(self) -> Record {
         Record {
-            report,
-            events: starling_harness::run::events(&trace).collect(),
-            evidence: driven.evidence.evidence,
-            violations,
-            complaints: driven.wrong.iter().chain(&driven.stuck).map(Finding::to_string).collect(),
-            asked: Vec::new(),
-            values: driven.values,
-            film: driven.film,
+            events: starling_harness::run::events(&self.trace).collect(),
+            evidence: self.driven.evidence.evidence,
+            values: self.driven.values,
+            film: self.driven.film,
         }
     }
 }
@@ -249,20 +194,20 @@ fn execute(
     run.report.note_overlaps(&run.spans);
     let has_lines = matches!(keeping, Keeping::Trace | Keeping::TraceAndLogs);
     let lines = if has_lines { run.lines(describe) } else { Vec::new() };
-    let (mut driven, panic) = match run.evidence {
-        Ok(driven) => (driven, None),
-        Err(panic) => (Driven::default(), Some(panic)),
-    };
+    // A panic leaves no evidence.
+    let has_ended = run.evidence.is_ok();
+    let mut driven = run.evidence.unwrap_or_default();
     driven.stuck = run.late;
     driven.evidence.evidence.disturbances.splice(..0, run.disturbances);
-    let (mut report, mut violations, mut measured) = (run.report, Vec::new(), Measured::default());
-    if panic.is_none() {
+    let mut report = run.report;
+    let mut measured = Measured::default();
+    if has_ended {
         take_claims(plan, &mut driven, &run.trace);
         observe::read(plan, &run.trace, &mut driven.evidence);
         if let Value::String(name) = serde_json::json!(plan.contract()) {
             report.events.insert(format!("contract_{name}"), 1);
         }
-        violations = judge(&driven, &mut report);
+        judge(&driven, &mut report);
         report.requests = requests(&driven.evidence);
         measured.detector = Quality::measure(&driven.evidence);
         (measured.converged_ms, measured.period_ms) =
@@ -273,7 +218,7 @@ fn execute(
         measured.met = coverage::met(run.trace.events().map(event));
     }
     report.figures = serde_json::json!(measured);
-    Finished { report, lines, remains: Remains { driven, violations, trace: run.trace }, panic }
+    Finished { report, lines, remains: Remains { driven, trace: run.trace } }
 }
 
 /// The numbers of a client's event in words.
@@ -337,14 +282,14 @@ struct Driven {
     converged_ms: Option<u64>,
 }
 
-/// Adds the oracle's verdict and counts to `report`. Returns the violations.
-fn judge(driven: &Driven, report: &mut Report) -> Vec<Violation> {
+/// Adds the oracle's verdict and counts to `report`.
+fn judge(driven: &Driven, report: &mut Report) {
     let (ledger, counted) = match oracle::judge_observed(&driven.evidence) {
         Ok(judged) => judged,
         Err(malformed) => {
             report.verdict = Verdict::Harness;
             report.set_findings(vec![malformed.to_string().into()]);
-            return Vec::new();
+            return;
         }
     };
     for ((check, exemption), cases) in &ledger.cases {
@@ -357,7 +302,6 @@ fn judge(driven: &Driven, report: &mut Report) -> Vec<Violation> {
     report.events.insert("timed_answer".to_owned(), counted.timed_answers);
     let (violations, history) = (&ledger.violations, &driven.evidence.history);
     Findings { violations, history, wrong: &driven.wrong, stuck: &driven.stuck }.write_to(report);
-    ledger.violations.into_iter().map(|found| found.violation).collect()
 }
 
 fn requests(evidence: &Evidence) -> BTreeMap<String, Outcomes> {

@@ -128,7 +128,7 @@ impl Story {
         let observed =
             observed.map(|one| (one.text.clone(), one.value.downcast_ref::<Shown>().cloned()));
         let observed = Vec::from_iter(observed);
-        let story = crate::page::story(&plan, report.clone(), &remains.record(report.into()));
+        let story = crate::page::story(&plan, report, &remains.record());
         let (mut lines, mut shown) = (Vec::<String>::new(), Shown::default());
         for page::Told { event, words, .. } in story.timeline.events {
             let line = match observed

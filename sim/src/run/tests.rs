@@ -1,6 +1,7 @@
 //! Tests the run itself with a store that is simple enough to be right: all nodes share one map.
 //! Then breaks that store, and the run must find it.
 
+mod busy;
 mod later_changes;
 
 use std::collections::BTreeMap;
@@ -24,11 +25,11 @@ use starling_world::task;
 use crate::events::STEPS;
 use crate::machine::NodeNo;
 use crate::plan::{Action, ClusterPlan, Context, Level, Settings};
-use crate::report::{Report, Verdict};
+use starling_harness::report::{Report, Verdict};
 
 use super::cluster::nodes::{Abilities, Gauge, Nodes, Question, Site};
 use super::cluster::{HTTP_PORT, address};
-use super::{Keeping, lock, run_nodes};
+use super::{Keeping, execute, lock, run_version};
 
 /// What is wrong with the store.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -236,7 +237,7 @@ fn status(code: u16, body: Bytes, context: Option<&CausalContext>) -> Response<F
 }
 
 fn run(plan: &ClusterPlan, bug: Bug) -> Report {
-    run_nodes(plan, Keeping::Nothing, Arc::new(OneMap { bug, map: Arc::default() })).report
+    execute(plan, Keeping::Nothing, Arc::new(OneMap { bug, map: Arc::default() }), None).report
 }
 
 /// The plan of `seed`, without what the one map does not support.
@@ -247,9 +248,7 @@ fn draw(seed: u64) -> ClusterPlan {
     // The map refuses no pair for its size, and no context for its key.
     plan.settings.pair_bytes_max = 1 << 20;
     plan.operations.retain(|operation| match operation.action {
-        Action::List { .. } | Action::ListBucket { .. } | Action::Brim { .. } | Action::Ask => {
-            false
-        }
+        Action::List { .. } | Action::ListBucket { .. } | Action::Brim { .. } => false,
         Action::Put { context, .. } | Action::Delete { context } => context != Context::OtherKey,
         Action::Get | Action::Update { .. } => true,
     });
@@ -280,8 +279,8 @@ fn a_store_without_bugs_passes_under_all_faults() {
 #[test]
 fn the_final_reads_wait_until_the_nodes_must_have_recovered() {
     let (plan, store) = (canonical_plan(), OneMap { bug: Bug::None, map: Arc::default() });
-    let ended = run_nodes(&plan, Keeping::Nothing, Arc::new(store));
-    let evidence = ended.record().evidence;
+    let ended = execute(&plan, Keeping::Nothing, Arc::new(store), None);
+    let evidence = ended.remains.record().evidence;
     let read = evidence.finals[0].read;
     let read = evidence.history.ops.iter().find(|op| op.id == read).unwrap();
     let earliest_ms = plan.length.faults_ms + super::budget::RECOVERED_MS;
@@ -302,9 +301,8 @@ fn a_store_that_stops_is_found_stuck() {
 }
 
 #[test]
-#[should_panic(expected = "planted")]
 fn a_panic_in_a_node_ends_the_run() {
-    run(&busy_plan(), Bug::Panics(50));
+    assert_eq!(run(&busy_plan(), Bug::Panics(50)).verdict, Verdict::Crash);
 }
 
 /// The small canonical plan: three real nodes, one of which crashes right after it wrote to its
@@ -317,8 +315,8 @@ fn canonical_plan() -> ClusterPlan {
 
 #[test]
 fn the_trace_of_the_canonical_plan_is_known() {
-    let super::Ended { report, lines: trace, .. } =
-        super::run(&canonical_plan().into(), Keeping::Trace);
+    let super::Finished { report, lines: trace, .. } =
+        run_version(&canonical_plan(), Keeping::Trace, None);
     assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation);
     // Packets, disk calls, single steps and times change with every detail of the code. The other
     // events do not.

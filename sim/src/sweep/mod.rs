@@ -4,19 +4,16 @@
 pub(crate) mod figures;
 pub(crate) mod floors;
 
-pub use starling_harness::sweep::{Options, Progress, alone};
-
-pub use crate::deprecated::sweep::{Finding, Findings, Summary, guarded, sweep};
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
-    use starling_harness::subject::Subject as _;
+    use starling_harness::report::{Outcomes, Report, Verdict};
+    use starling_harness::subject::{Catalog, Subject as _};
+    use starling_harness::sweep::{Figures as _, Summary};
 
-    use super::*;
-    use crate::plan::FaultKind;
-    use crate::report::{Outcomes, Report, Verdict};
+    use super::figures::Figures;
+    use crate::plan::StoreFault;
     use crate::subject::Store;
 
     fn report(verdict: Verdict, digest: &str) -> Report {
@@ -33,20 +30,31 @@ mod tests {
 
     #[test]
     fn the_page_reads_well() {
-        let mut summary = Summary::expecting(&FaultKind::NAMES, &["hint_stored", "read_repair"]);
-        summary.add("17", &report(Verdict::Ok, "aa"));
-        summary.add("18", &report(Verdict::Liveness, "bb"));
-        summary.add("19", &report(Verdict::Safety, "cc"));
-        insta::assert_snapshot!(summary.render(Duration::from_millis(500), 2));
+        let catalog = Catalog {
+            faults: StoreFault::NAMES.into(),
+            events: vec!["hint_stored".to_owned(), "read_repair".to_owned()],
+            ..Catalog::default()
+        };
+        let mut summary = Summary::expecting(&catalog);
+        let mut figures = Figures::default();
+        for (run, report) in [
+            ("17", report(Verdict::Ok, "aa")),
+            ("18", report(Verdict::Liveness, "bb")),
+            ("19", report(Verdict::Safety, "cc")),
+        ] {
+            summary.add(run, &report);
+            figures.add(&report);
+        }
+        insta::assert_snapshot!(summary.render(&figures.render(), Duration::from_millis(500), 2));
     }
 
     #[test]
     fn the_brief_page_fits_a_screen() {
-        let mut summary = starling_harness::sweep::Summary::expecting(&Store::default().catalog());
+        let mut summary = Summary::expecting(&Store::default().catalog());
         let mut report = report(Verdict::Ok, "aa");
-        report.faults.extend(FaultKind::NAMES.map(|name| (name.to_owned(), 999)));
+        report.faults.extend(StoreFault::NAMES.map(|name| (name.to_owned(), 999)));
         report.events.insert("checked:stale-read".to_owned(), 5);
-        summary.add("17", &report.into());
+        summary.add("17", &report);
         let page = summary.render_brief(Duration::from_secs(1), 2);
         assert!(page.lines().count() <= 18 && page.lines().all(|line| line.len() <= 100), "{page}");
         for name in crate::oracle::names().chain([

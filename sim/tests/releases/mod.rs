@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use starling_sim::plan::{Plan, Scenario};
+use starling_sim::plan::ClusterPlan;
 use starling_tests::keeps;
 
 use super::{sim, text};
@@ -21,11 +21,7 @@ fn released_plans_are_read_whole_and_pass() {
         for file in fs::read_dir(folder.join("plans")).unwrap() {
             let file = file.unwrap().path();
             let old = fs::read_to_string(&file).unwrap();
-            // The plans of the first two releases have no field that a `Plan` lacks.
-            let new = match folder.ends_with("4ed1480") || folder.ends_with("c791a8d") {
-                true => Plan::from_json(&old).unwrap().to_json(),
-                false => Scenario::from_json(&old).unwrap().to_json(),
-            };
+            let new = ClusterPlan::from_json(&old).unwrap().to_json();
             assert!(keeps(&old.parse().unwrap(), &new.parse().unwrap()), "{}", file.display());
             if cfg!(madsim) {
                 let output = sim(&["replay"]).arg(&file).output().unwrap();

@@ -1,7 +1,6 @@
 //! Tests that run whole clusters. They are one program, because each program links the simulator.
 #![cfg(madsim)]
 
-mod busy;
 mod clusters;
 mod crash_points;
 mod examples;

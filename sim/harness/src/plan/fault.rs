@@ -127,40 +127,40 @@ impl Fault<Cause> {
 /// Declares the enum with all rows of the table, and the methods that need their fields.
 macro_rules! declare {
     ($(#[$outer:meta])* pub enum $kind:ident {}
-     $(enum $part:ident { $(
+     $(
         $(#[$doc:meta])* $variant:ident { $($(#[$about:meta])* $field:ident: $type:ty,)* } = Row {
             name: $name:literal,
             words: |$names:ident| $words:expr,
             $(check: $check:expr,)?
             usual: $($rest:tt)*
         },
-    )* })*) => {
+    )*) => {
         $(#[$outer])*
         pub enum $kind {
-            $($($(#[$doc])* $variant { $($(#[$about])* $field: $type,)* },)*)*
+            $($(#[$doc])* $variant { $($(#[$about])* $field: $type,)* },)*
         }
 
         #[expect(unused_variables, reason = "a column need not use every field")]
         impl $kind {
             /// The kind without its fields.
             pub(crate) const fn kind(&self) -> super::rows::Fault {
-                match self { $($(Self::$variant { .. } => super::rows::Fault::$variant,)*)* }
+                match self { $(Self::$variant { .. } => super::rows::Fault::$variant,)* }
             }
 
             fn named_nodes(&self) -> Vec<NodeNo> {
                 match self {
-                    $($(Self::$variant { $($field),* } => [$($field.nodes()),*].concat(),)*)*
+                    $(Self::$variant { $($field),* } => [$($field.nodes()),*].concat(),)*
                 }
             }
 
             fn in_words(&self, names: &Names<'_>) -> String {
                 match self {
-                    $($(Self::$variant { $($field),* } => { let $names = names; $words })*)*
+                    $(Self::$variant { $($field),* } => { let $names = names; $words })*
                 }
             }
 
             pub(crate) fn check(&self) -> Result<(), String> {
-                match self { $($(Self::$variant { $($field),* } => { $($check?;)? })*)* }
+                match self { $(Self::$variant { $($field),* } => { $($check?;)? })* }
                 Ok(())
             }
         }

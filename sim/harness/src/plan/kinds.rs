@@ -1,6 +1,6 @@
 //! The table of faults. Each kind that any system can meet is declared here, once.
 //!
-//! [`FaultKind`](super::FaultKind), [`Fault`](crate::Fault) and Starling's own `FaultKind` are
+//! [`FaultKind`](super::FaultKind), [`Fault`](crate::Fault) and the store's own enum are
 //! generated from it. A row is a variant with its fields, and these columns:
 //!
 //! | column | what it is |
@@ -11,16 +11,12 @@
 //! | `usual` | true if any service should bear it |
 //! | `needs` | what a run must have for it: a variant of `draw::Needs` |
 //! | `draw` | draws its fields from a `draw::Draw` |
-//!
-//! New rows go into `Later`. Starling's public enum is exhaustive and released, so it has only the
-//! rows of `Released`.
 
-/// Calls the macro `$then` with `$input`, followed by the two parts of the table.
+/// Calls the macro `$then` with `$input`, followed by the rows of the table.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! fault_kinds { ($then:ident! { $($input:tt)* }) => { $then! { $($input)*
 
-enum Released {
     /// Nothing passes between the named nodes and the others.
     Partition {
         /// The named nodes.
@@ -410,9 +406,6 @@ enum Released {
         needs: Node,
         draw: |d| FaultKind::WipedDisk { node: d.node },
     },
-}
-
-enum Later {
     /// TCP reads and writes on all machines move fewer bytes than they could.
     ShortIo {
         /// Calls that are short, of a million.
@@ -813,6 +806,5 @@ enum Later {
         needs: Node,
         draw: |d| FaultKind::Signal { node: d.node, number: d.die.pick(&super::fault::SIGNALS) },
     },
-}
 
 } } }

@@ -6,7 +6,7 @@ use super::draw::{Draw, Needs, shuffled, signed};
 /// Declares the enum with the rows of the table of faults, but without their fields.
 macro_rules! declare {
     ($(#[$outer:meta])* pub enum $kind:ident;
-     $(enum $part:ident { $(
+     $(
         $(#[$doc:meta])* $variant:ident $fields:tt = Row {
             name: $name:literal,
             words: $words:expr,
@@ -15,13 +15,13 @@ macro_rules! declare {
             needs: $needs:ident,
             draw: $draw:expr,
         },
-    )* })*) => {
+    )*) => {
         $(#[$outer])*
-        pub enum $kind { $($($(#[$doc])* $variant,)*)* }
+        pub enum $kind { $($(#[$doc])* $variant,)* }
 
-        const KINDS: &[$kind] = &[$($($kind::$variant,)*)*];
+        const KINDS: &[$kind] = &[$($kind::$variant,)*];
         const ROWS: &[Row] =
-            &[$($(Row { name: $name, usual: $usual, needs: Needs::$needs, draw: $draw },)*)*];
+            &[$(Row { name: $name, usual: $usual, needs: Needs::$needs, draw: $draw },)*];
     };
 }
 

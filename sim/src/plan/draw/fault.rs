@@ -8,7 +8,7 @@ use crate::machine::NodeNo;
 use crate::plan::access::Edit;
 use crate::plan::contract::REPLACING;
 use crate::plan::fault::MIDDLEBOXES;
-use crate::plan::{Action, At, ClusterPlan, Damage, FaultKind, Kept, Moment, StoreFault};
+use crate::plan::{Action, At, ClusterPlan, Damage, Kept, Moment, StoreFault};
 
 /// The faults of a burst begin within this time.
 const BURST_MS: u64 = 1_000;
@@ -18,7 +18,7 @@ const LONG: [&str; 5] =
     ["away", "crash_minority", "long_pause", "rolling_restart", "copied_folder"];
 
 fn possible_kinds(plan: &ClusterPlan) -> Vec<&'static str> {
-    let mut kinds = FaultKind::NAMES.to_vec();
+    let mut kinds = StoreFault::NAMES.to_vec();
     kinds.retain(|kind| *kind != "cluster_restore" && (plan.zones() > 1 || *kind != "zone_split"));
     kinds
 }

@@ -201,7 +201,12 @@ pub(super) fn race_hand_over(plan: &mut ClusterPlan, rng: &mut Die) {
     let slow = StoreFault::SlowDisk { node, factor: rng.within(20, 100) as u32 };
     plan.add_fault(At::Ms(from_ms), for_ms, slow);
     let [_, event, ..] = Moment::OF_RINGS;
-    let taken = Trigger { event, machine: node.into(), count: rng.magnitude(1, 8), after_us: 0 };
+    let taken = Trigger {
+        event: event.name().to_owned(),
+        machine: node.into(),
+        count: rng.magnitude(1, 8),
+        after_us: 0,
+    };
     let silent =
         rng.pick(&[StoreFault::Pause { node }, StoreFault::Isolate { node, clients: false }]);
     plan.add_fault(At::On(taken), rng.within(1_500, 5_000), silent);
@@ -223,7 +228,7 @@ pub(super) fn replace_in_hand_over(plan: &mut ClusterPlan, rng: &mut Die) {
     let at = match rng.chance(50) {
         true => At::Ms(plan.changes[place].earliest_ms() + rng.within(0, 300)),
         false => At::On(Trigger {
-            event: rng.pick(&Moment::OF_HAND_OVERS),
+            event: rng.pick(&Moment::OF_HAND_OVERS).name().to_owned(),
             machine: node.into(),
             count: rng.magnitude(1, 8),
             after_us: rng.within(0, 3_000),

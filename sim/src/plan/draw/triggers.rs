@@ -34,7 +34,12 @@ pub(super) fn after(rng: &mut Die, event: Moment, machine: impl Into<Machine>) -
     };
     let is_later = !Moment::OF_DISKS.contains(&event) && rng.chance(70);
     let after_us = if is_later { rng.magnitude(1, 4_000) } else { 0 };
-    At::On(Trigger { event, machine: machine.into(), count: rng.magnitude(1, most), after_us })
+    At::On(Trigger {
+        event: event.name().to_owned(),
+        machine: machine.into(),
+        count: rng.magnitude(1, most),
+        after_us,
+    })
 }
 
 /// An event of the storage node `node`, or an ack to a client.
@@ -96,9 +101,9 @@ pub(super) fn second_strikes(plan: &mut ClusterPlan, rng: &mut Die) {
 pub(super) fn aims(plan: &mut ClusterPlan, _: &mut Die) {
     for (fault, aim) in aimed_faults(Dice::new(plan.seed), &plan.stage(), &plan.owners()) {
         let id = plan.next_fault_id();
-        if let Some(fault) = PlannedFault::of_common(fault) {
-            plan.attempt(|plan| plan.insert_fault(PlannedFault { id, aim, ..fault }));
-        }
+        let planned =
+            PlannedFault { id, at: fault.at, for_ms: fault.for_ms, what: fault.what.into(), aim };
+        plan.attempt(|plan| plan.insert_fault(planned));
     }
 }
 

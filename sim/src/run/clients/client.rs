@@ -240,11 +240,7 @@ impl Session {
             renews: operation.is_renewal(),
         };
         match operation.action {
-            // The command line refuses a plan for another server.
-            Action::Update { .. }
-            | Action::List { .. }
-            | Action::ListBucket { .. }
-            | Action::Ask => {}
+            Action::Update { .. } | Action::List { .. } | Action::ListBucket { .. } => {}
             Action::Get => {
                 if let Some(waits_ms) = operation.after_ms {
                     let for_value =

@@ -59,7 +59,7 @@ pub(crate) fn about_key(key: &str, text: String) -> Box<Finding> {
 mod tests {
     use super::*;
     use crate::oracle::{Check, Violation};
-    use crate::page::{Case, Explanation, Record};
+    use crate::page::{Record, story};
 
     const HINTS_LEFT: Check = Check::liveness(9, "hints-drained");
     const UNEQUAL: Check = Check::liveness(3, "convergence");
@@ -80,15 +80,8 @@ mod tests {
         Findings { violations: &violations, history: &History::default(), wrong, stuck }
             .write_to(&mut report);
         let first = report.explanation.lines().next().unwrap().rsplit(' ').next().unwrap();
-        let record = Record {
-            violations: violations.into_iter().map(|found| found.violation).collect(),
-            complaints: stuck.iter().chain(wrong).map(Finding::to_string).collect(),
-            ..Record::broken(report.clone().into())
-        };
-        let plan = &crate::plan::draw(1);
-        let page =
-            Explanation::new(Case { plan, record: &record, is_minimal: false, commands: vec![] });
-        assert!(page.sentence().to_lowercase().contains(first), "{first}: {}", page.sentence());
+        let story = story(&crate::plan::ClusterPlan::draw(1), report.clone(), &Record::default());
+        assert!(story.sentence.to_lowercase().contains(first), "{first}: {}", story.sentence);
         (report.verdict, first.to_owned())
     }
 

@@ -27,7 +27,8 @@ fn past(plan: &ClusterPlan) -> (Vec<String>, String) {
 }
 
 fn add_faults(plan: &mut ClusterPlan) {
-    let (event, machine) = (Moment::DISK_SYNC, Machine::Node(NodeNo(1)));
+    let event = Moment::DISK_SYNC.name().to_owned();
+    let machine = Machine::Node(NodeNo(1));
     let never = At::On(Trigger { event, machine, count: u64::MAX, after_us: 0 });
     let pause = fault(2, AT_MS, StoreFault::Pause { node: NodeNo(1) });
     let added = [

@@ -5,8 +5,9 @@
 use super::super::races::add_client;
 use super::{Case, Row};
 use crate::dice::Die;
+use crate::machine::ClientNo;
 use crate::plan::extras::{Bulk, Crowd, Registers};
-use crate::plan::{Action, ClientNo, Context, Level, Operation, RingChange};
+use crate::plan::{Action, Context, Level, Operation, RingChange};
 
 pub(super) const REQUESTS: &[Row] = &[
     ("put", puts),

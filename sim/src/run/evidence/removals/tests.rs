@@ -3,8 +3,8 @@
 use super::*;
 use crate::history::RingTaken;
 use crate::plan::ClusterPlan;
-use crate::report::Verdict;
 use crate::run::{Keeping, run_version};
+use starling_harness::report::Verdict;
 
 use Step::{GivesUp, Replaced, Takes};
 

@@ -1,9 +1,10 @@
 //! The ring changes while clients write all the time.
 
-use starling_sim::machine::{ClientNo, NodeNo};
-use starling_sim::plan::{Action, ClientPlan, Length, NodePlan, Operation, Plan, RingChange, draw};
-use starling_sim::report::Verdict;
-use starling_sim::run::{Keeping, run};
+use starling_harness::report::Verdict;
+
+use crate::machine::{ClientNo, NodeNo};
+use crate::plan::{Action, ClientPlan, ClusterPlan, Length, NodePlan, Operation, RingChange};
+use crate::run::{Keeping, run_version};
 
 /// Writes in a second.
 const WRITES: u64 = 1_000;
@@ -13,8 +14,8 @@ const CLIENTS: u32 = 8;
 
 /// Three nodes get a fourth, and one of them leaves. Each of the 16 partitions is written some 60
 /// times a second, so two copies of it are hardly ever equal.
-fn plan() -> Plan {
-    let mut plan = draw(0);
+fn plan() -> ClusterPlan {
+    let mut plan = ClusterPlan::draw_basic(0);
     plan.length = Length { faults_ms: SECONDS * 1_000, total_ms: SECONDS * 2_000 };
     let node = NodePlan { zone: 1, datacenter: 1, drift_ppm: 0, proxy: false, spare: false };
     let spare = NodePlan { spare: true, ..node.clone() };
@@ -55,7 +56,7 @@ fn plan() -> Plan {
 
 #[test]
 fn partitions_move_while_clients_write_them_all_the_time() {
-    let report = run(&plan(), Keeping::Nothing).report;
+    let report = run_version(&plan(), Keeping::Nothing, None).report;
     assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation);
     assert!(report.events["writes_paused"] > 0, "no write had to wait: {:?}", report.events);
 }
