@@ -17,7 +17,7 @@ use crate::events::{self, world};
 use crate::report::Measured;
 
 /// How close two events are that meet.
-pub const WITHIN_NS: u64 = 100_000_000;
+pub(crate) const WITHIN_NS: u64 = 100_000_000;
 
 /// The usual number of nodes in a plan.
 const NODES: u64 = 4;
@@ -35,15 +35,15 @@ const PROCESS: [&str; 5] = [
 ];
 
 /// The names of the events that count. A pair holds two places in this list.
-pub static EVENTS: LazyLock<Vec<&'static str>> =
+pub(crate) static EVENTS: LazyLock<Vec<&'static str>> =
     LazyLock::new(|| [events::NODE, events::RARE, &PROCESS].concat());
 
 /// Two events: their places in [`EVENTS`].
-pub type Pair = (u16, u16);
+pub(crate) type Pair = (u16, u16);
 
 /// The pairs that met, among events that are ordered by time. Each has a time, a machine and a
 /// kind.
-pub fn met(events: impl Iterator<Item = (u64, u32, &'static str)>) -> BTreeSet<Pair> {
+pub(crate) fn met(events: impl Iterator<Item = (u64, u32, &'static str)>) -> BTreeSet<Pair> {
     let places: BTreeMap<&str, u16> = EVENTS.iter().copied().zip(0..).collect();
     let mut last: BTreeMap<u32, BTreeMap<u16, u64>> = BTreeMap::new();
     let mut met = BTreeSet::new();
@@ -59,7 +59,7 @@ pub fn met(events: impl Iterator<Item = (u64, u32, &'static str)>) -> BTreeSet<P
 
 /// What many runs met.
 #[derive(Clone, Debug, Default)]
-pub struct Coverage {
+pub(crate) struct Coverage {
     runs: u32,
     /// For each event, the number of runs that had it.
     had: BTreeMap<u16, u32>,
@@ -71,7 +71,7 @@ pub struct Coverage {
 
 impl Coverage {
     /// Adds a run that noted its pairs.
-    pub fn add(&mut self, report: &Report) {
+    pub(crate) fn add(&mut self, report: &Report) {
         self.runs += 1;
         let count = |name: &str| report.events.get(name).copied().unwrap_or(0);
         let counts = EVENTS.iter().zip(0..).map(|(name, place)| (place, count(name)));
@@ -100,7 +100,7 @@ impl Coverage {
     }
 
     /// The result for people.
-    pub fn render(&self) -> String {
+    pub(crate) fn render(&self) -> String {
         let name = |place: &u16| EVENTS[usize::from(*place)];
         let never = self.never_met();
         let possible = self.expected.len() * 2;

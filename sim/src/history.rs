@@ -23,29 +23,32 @@ mod ring;
 mod steps;
 
 use std::fmt;
-
-use serde::{Deserialize, Serialize};
+use std::ops::Range;
 
 use crate::machine::{ClientNo, NodeNo};
+use crate::observed::{
+    Leftover, contract, core, crowd, data, engines, network, operator, policies, protocol,
+    registers, removals,
+};
 
 pub use membership::{
     Belief, Ending, Health, HintChange, HintNote, Hints, HintsLeft, Listed, Membership, Process,
     View,
 };
-pub use ring::{Cleared, Held, Homes, Removed, Ring, RingTaken, Rings};
+pub use ring::{Cleared, Held, Removed, Ring, RingTaken, Rings};
 pub use starling_harness::effect::{Disturbance, Effect, Fault, Target};
 pub use steps::{Did, Step, Vote, Written};
 
 /// An operation: its index in [`History::ops`].
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct OpId(pub u32);
 
 /// A key: its index in [`History::keys`].
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct KeyIndex(pub u32);
 
 /// The value of one write. Its retries share it; no other write does, not even on another key.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ValueId(pub u64);
 
 impl fmt::Display for OpId {
@@ -61,7 +64,7 @@ impl fmt::Display for ValueId {
 }
 
 /// All that the oracle is given.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default)]
 pub struct Evidence {
     /// The client operations, the final reads among them.
     pub history: History,
@@ -69,7 +72,6 @@ pub struct Evidence {
     pub finals: Vec<FinalState>,
     /// What each home replica of each key holds when all hints are delivered, before the final
     /// reads repair anything. Empty for a run that was cut short.
-    #[serde(default)]
     pub unrepaired: Vec<Unrepaired>,
     /// The effects of all faults.
     pub disturbances: Vec<Disturbance>,
@@ -80,39 +82,45 @@ pub struct Evidence {
     /// What became of hints; `None`: nodes keep none.
     pub hints: Option<Hints>,
     /// When nodes noted that they collected a key: it was deleted, or had expired, everywhere.
-    #[serde(default)]
     pub collected: Vec<(KeyIndex, u64)>,
     /// When a node noted that it had no room to save writes of a key from damage.
-    #[serde(default)]
     pub unsalvaged: Vec<(KeyIndex, NodeNo, u64)>,
     /// The old actors that nodes dropped from the context of a key.
-    #[serde(default)]
     pub pruned: Vec<Pruned>,
     /// When writes of the keys in `pruned` were minted, in order of time. Keys with one token
     /// count as one.
-    #[serde(default)]
     pub minted: Vec<(KeyIndex, u64)>,
     /// When nodes kept copies of a key, in order of time; `None`: they do not note it.
-    #[serde(default)]
     pub kept: Option<Vec<Kept>>,
-    /// What nodes did, step by step. Not in JSON, since no page shows it.
-    #[serde(skip)]
+    /// What nodes did, step by step.
     pub steps: Vec<Step>,
     /// The ways of clients' writes through the cluster, in the order in which they were stored.
-    #[serde(skip)]
     pub writes: Vec<Written>,
     /// The rings of the run, if the ring changed.
-    #[serde(default)]
     pub rings: Rings,
     /// The datacenter of each node, in the order of their numbers. Empty: there is only one.
-    #[serde(default)]
     pub datacenters: Vec<u32>,
     /// What the cluster was configured to promise.
     pub rules: Rules,
+    pub(crate) terms: contract::Terms,
+    pub(crate) network: network::Network,
+    /// `None`: the plan has no outages.
+    pub(crate) core: Option<core::Core>,
+    pub(crate) crowd: Vec<crowd::Request>,
+    pub(crate) data: data::Data,
+    /// From the fault that exceeds the budget to the end of the recovery.
+    pub(crate) disaster: Option<Range<u64>>,
+    pub(crate) engines: engines::Engines,
+    pub(crate) leftovers: Vec<Leftover>,
+    pub(crate) protocol: protocol::Protocol,
+    pub(crate) operator: operator::Operator,
+    pub(crate) policies: policies::Policies,
+    pub(crate) registers: registers::Registers,
+    pub(crate) removals: removals::Removals,
 }
 
 /// A node kept a copy of a key, as durably as an ack asks for, and is about to ack it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Kept {
     /// The key, or another one with its token.
     pub key: KeyIndex,
@@ -125,7 +133,7 @@ pub struct Kept {
 }
 
 /// An actor that a node dropped from the context of a key.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Pruned {
     /// The key.
     pub key: KeyIndex,
@@ -136,7 +144,7 @@ pub struct Pruned {
 }
 
 /// What the clients did and heard.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct History {
     /// The keys in use.
     pub keys: Vec<KeyInfo>,
@@ -157,22 +165,20 @@ impl History {
 }
 
 /// A key and its replicas.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyInfo {
     /// The name, `bucket/key`.
     pub name: String,
     /// The home replicas in the end, primary first. [`Rings`] tells where they were before.
     pub homes: Vec<NodeNo>,
     /// The nodes that may take a sloppy write in place of a home replica.
-    #[serde(default)]
     pub fallbacks: Vec<NodeNo>,
     /// True if the last of concurrent writes wins.
-    #[serde(default)]
     pub last_write: bool,
 }
 
 /// One request of one client.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Operation {
     /// The index in [`History::ops`].
     pub id: OpId,
@@ -200,7 +206,7 @@ pub struct Operation {
 }
 
 /// What a request does.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     /// Reads. With a time to live it [renews](Operation::is_renewal) what it reads.
     Get,
@@ -236,7 +242,7 @@ impl Operation {
 }
 
 /// The parameters of a request, resolved to numbers.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Asked {
     /// R of a read, W of a write.
     pub need: u8,
@@ -244,28 +250,22 @@ pub struct Asked {
     pub n: u8,
     /// The number of datacenters in each of which so many must answer; `None`: only that of the
     /// asked node counts.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub each: Option<u8>,
     /// True if fallbacks may answer in place of home replicas.
     pub sloppy: bool,
     /// How long the client waits, which is also the deadline that it sends along.
     pub timeout_ns: u64,
     /// The value's time to live, from when a node takes the request; `None`: no limit.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ns: Option<u64>,
     /// R of the read with which a write begins that replaces all that is there; `None`: the write
     /// does not read.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reads: Option<u8>,
     /// True for a key that a listing covers.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub listed: bool,
     /// How long a GET waits for a write that its token does not cover; 0: not at all. For the
     /// listing of a whole bucket: the longest time of all its pages.
-    #[serde(default, skip_serializing_if = "starling_harness::plan::is_default")]
     pub waits_ns: u64,
     /// Why the contract refuses the request; `None`: it is valid.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flaw: Option<Flaw>,
 }
 
@@ -277,7 +277,7 @@ impl Asked {
 }
 
 /// What is wrong with a request.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Flaw {
     /// The context is of another key: 400.
     WrongContext,
@@ -286,7 +286,7 @@ pub enum Flaw {
 }
 
 /// What a client heard.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
     /// An answered GET: 200, 300 or 404.
     Got(Got),
@@ -321,7 +321,7 @@ pub enum Outcome {
 }
 
 /// What a GET showed.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Got {
     /// The values as shown, duplicates included.
     pub values: Vec<ValueId>,
@@ -332,12 +332,11 @@ pub struct Got {
     /// True if a non-empty token came along. With a 404 it says that a tombstone is known.
     pub context: bool,
     /// True if a listing passed over the key: it is deleted, or there is nothing.
-    #[serde(default)]
     pub passed_over: bool,
 }
 
 /// A key after healing.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FinalState {
     /// The key.
     pub key: KeyIndex,
@@ -349,7 +348,7 @@ pub struct FinalState {
 }
 
 /// One replica's copy of a key.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ReplicaCopy {
     /// The home replica.
     pub node: NodeNo,
@@ -358,7 +357,7 @@ pub struct ReplicaCopy {
 }
 
 /// What one home replica would show of a key if a client asked it alone.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Unrepaired {
     /// The home replica.
     pub node: NodeNo,
@@ -369,7 +368,7 @@ pub struct Unrepaired {
 }
 
 /// One gauge of one node at one moment.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Sample {
     /// When.
     pub at_ns: u64,
@@ -384,7 +383,7 @@ pub struct Sample {
 }
 
 /// What the cluster was configured to promise.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rules {
     /// True: acks wait for fsync (`sync: always`). False: a power loss or a disk in trouble may
     /// take what was acked up to `sync_lag_ns` before.
@@ -402,12 +401,10 @@ pub struct Rules {
     pub service_ns: u64,
     /// The longest time until a fallback keeps a write for a home replica that does not ack it, if
     /// nothing else is wrong.
-    #[serde(default)]
     pub fallback_ns: u64,
     /// The longest time of an answered request when nothing is wrong and it waits for no other.
     pub answer_ns: u64,
     /// What a request takes longer that needs other datacenters.
-    #[serde(default)]
     pub far_ns: u64,
     /// The most client requests that a node answers at one time. It may refuse more.
     pub in_flight_max: u64,
@@ -416,12 +413,10 @@ pub struct Rules {
     pub tight: bool,
     /// True: the number of replicas changes. Then all requests are strict, with quorums, so that
     /// each read meets each write. Each [`Asked`] has the highest number as W and N.
-    #[serde(default)]
     pub n_changes: bool,
     /// The siblings that a key may have before writes are refused; `None`: unknown.
     pub siblings_max: Option<u32>,
     /// True if replicas never compare their data in this run.
-    #[serde(default)]
     pub no_exchanges: bool,
 }
 
@@ -444,63 +439,5 @@ impl Default for Rules {
             siblings_max: None,
             no_exchanges: false,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn evidence_survives_json() {
-        let op = Operation {
-            id: OpId(0),
-            client: ClientNo(2),
-            node: NodeNo(3),
-            key: KeyIndex(0),
-            kind: Kind::Put { value: ValueId(u64::MAX) },
-            asked: Asked {
-                listed: false,
-                need: 2,
-                n: 3,
-                each: None,
-                sloppy: true,
-                timeout_ns: 5,
-                ttl_ns: Some(7),
-                reads: None,
-                waits_ns: 0,
-                flaw: Some(Flaw::TooLarge),
-            },
-            context_from: None,
-            retry_of: None,
-            start_ns: 1,
-            end_ns: u64::MAX,
-            outcome: Outcome::Unknown { status: Some(503), required: Some(2), received: None },
-        };
-        let read = Got { strange: vec!["\u{7f}\"".into()], ..Got::default() };
-        let fault = Effect::LinkCut.on_link(ClientNo(2), NodeNo(1));
-        let copy = ReplicaCopy { node: NodeNo(1), bytes: Some(vec![0, 255]) };
-        let got = Operation { id: OpId(1), outcome: Outcome::Got(read), ..op.clone() };
-        let evidence = Evidence {
-            datacenters: vec![1, 2],
-            history: History { keys: Vec::new(), ops: vec![op, got] },
-            unrepaired: vec![Unrepaired { node: NodeNo(1), key: KeyIndex(0), got: Got::default() }],
-            finals: vec![FinalState { key: KeyIndex(0), read: OpId(1), copies: vec![copy] }],
-            disturbances: vec![Disturbance { fault, start_ns: 0, end_ns: 9 }],
-            samples: Vec::new(),
-            membership: Some(Membership::default()),
-            hints: Some(Hints::default()),
-            collected: vec![(KeyIndex(0), 6)],
-            unsalvaged: vec![(KeyIndex(0), NodeNo(2), 7)],
-            pruned: vec![Pruned { key: KeyIndex(0), dropped_ns: vec![7], minted_ns: vec![3] }],
-            minted: vec![(KeyIndex(0), 3)],
-            kept: Some(vec![Kept { key: KeyIndex(0), node: NodeNo(1), at_ns: 1, hinted: true }]),
-            steps: Vec::new(),
-            writes: Vec::new(),
-            rings: Rings::default(),
-            rules: Rules::default(),
-        };
-        let text = serde_json::to_string(&evidence).unwrap();
-        assert_eq!(serde_json::from_str::<Evidence>(&text).unwrap(), evidence);
     }
 }

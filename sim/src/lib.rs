@@ -7,22 +7,19 @@
 //!
 //! | module | what it is |
 //! |---|---|
-//! | [`dice`] | numbers that follow from a seed and a name, and from nothing else |
-//! | [`machine`] | the numbers of nodes and clients |
 //! | [`plan`] | all that one run will do, as plain data; how seeds become plans |
 //! | `run` | the run itself: nodes, clients, faults, healing, evidence (simulated world only) |
 //! | `protocols` | gossip, hinted handoff or anti-entropy alone (simulated world only) |
 //! | `load` | small clusters under steady load (simulated world only) |
 //! | [`events`] | the events that the node is known to note |
-//! | [`coverage`] | which events of nodes met in many runs, and which never did |
+//! | `coverage` | which events of nodes met in many runs, and which never did |
 //! | [`mutants`] | the bugs that are planted in the node, to measure what runs find |
 //! | [`history`] | what clients saw, as plain data |
-//! | [`oracle`] | what must hold, judged from the evidence alone |
-//! | [`import`] | plans from what nodes recorded in production |
+//! | `oracle` | what must hold, judged from the evidence alone |
+//! | `import` | plans from what nodes recorded in production |
 //! | `report` | what one run measures |
 //! | `shrink` | what can go from a plan that fails |
 //! | `sweep` | the figures of many runs, and floors for the checks |
-//! | [`twins`] | whether one seed gives one run, wherever it runs |
 //! | `crash` | the storage engine at every point at which power can go (simulated world only) |
 //! | [`measure`] | what is measured and not judged: detectors, stale reads, a large cluster |
 //! | `page` | one run as a page that explains its failure |
@@ -31,22 +28,22 @@
 //! Only `run` and what [`cli`] does with it need the simulated world (`cfg(madsim)`); the rest is
 //! compiled and tested in both.
 
-pub use starling_harness::{dice, machine, output, twins};
+use starling_harness::{dice, machine, output};
 
 pub mod cli;
-pub mod coverage;
+mod coverage;
 #[cfg(madsim)]
 pub mod crash;
 pub mod events;
 pub mod history;
-pub mod import;
+mod import;
 #[cfg(madsim)]
 mod load;
 pub mod measure;
 pub mod mutants;
 #[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs use all of it"))]
 mod observed;
-pub mod oracle;
+mod oracle;
 #[cfg(any(madsim, test))]
 mod page;
 pub mod plan;

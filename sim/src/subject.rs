@@ -58,7 +58,7 @@ impl Subject for Store {
             .chain([plan::fault::SHORT_IO])
             .filter(|_| !self.is_mixed());
         Catalog {
-            invariants: oracle::names().map(str::to_owned).collect(),
+            invariants: oracle::Invariant::ALL.map(|one| one.name().to_owned()).into(),
             faults: StoreFault::NAMES.into_iter().chain(later).collect(),
             events: events.into_iter().map(str::to_owned).collect(),
             required: Vec::new(),

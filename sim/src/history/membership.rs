@@ -4,13 +4,11 @@
 //! compares it with what the harness did to machines and links, and trusts no node's reasons. Times
 //! are nanoseconds of simulated true time.
 
-use serde::{Deserialize, Serialize};
-
 use super::KeyIndex;
 use crate::machine::NodeNo;
 
 /// What nodes believed of each other. Only for runs whose nodes gossip.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Membership {
     /// Every process of every node, in the order of their starts.
     pub processes: Vec<Process>,
@@ -28,12 +26,11 @@ pub struct Membership {
     /// The longest delay of a packet on a slow link.
     pub late_ns: u64,
     /// The interval of gossip.
-    #[serde(default)]
     pub interval_ns: u64,
 }
 
 /// One process of one node.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Process {
     /// The node.
     pub node: NodeNo,
@@ -44,7 +41,7 @@ pub struct Process {
 }
 
 /// How a process ended.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ending {
     /// The process ended by itself or was asked to. It may have said goodbye.
     Exit,
@@ -53,7 +50,7 @@ pub enum Ending {
 }
 
 /// From `at_ns` on, `observer` takes `subject` for this.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Belief {
     /// The node that believes it. A belief ends with the observer's process.
     pub observer: NodeNo,
@@ -66,7 +63,7 @@ pub struct Belief {
 }
 
 /// What one node may take another for.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Health {
     /// Told of by others, never heard.
     Unknown,
@@ -97,7 +94,7 @@ impl Health {
 }
 
 /// What one node lists of the cluster.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct View {
     /// The node that was asked.
     pub node: NodeNo,
@@ -108,7 +105,7 @@ pub struct View {
 }
 
 /// One row of a [`View`].
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Listed {
     /// The member's name.
     pub name: String,
@@ -119,7 +116,7 @@ pub struct Listed {
 }
 
 /// What became of hints. Only for runs whose nodes keep any.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Hints {
     /// What nodes noted, in the order of their times.
     pub steps: Vec<HintNote>,
@@ -132,7 +129,7 @@ pub struct Hints {
 }
 
 /// One thing that a node noted about a hint.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HintNote {
     /// When.
     pub at_ns: u64,
@@ -147,7 +144,7 @@ pub struct HintNote {
 }
 
 /// What a node does with a hint.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HintChange {
     /// The node took it, or merged it into one that it held.
     Stored,
@@ -160,7 +157,7 @@ pub enum HintChange {
 }
 
 /// Hints that a node holds for an owner.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HintsLeft {
     /// The node that holds them.
     pub holder: NodeNo,

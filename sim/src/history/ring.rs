@@ -4,31 +4,26 @@
 //! a replica may be at its old node or at its new one. A request may meet any such state, and has
 //! to work with each.
 
-use serde::{Deserialize, Serialize};
-
 use super::{Disturbance, Effect, Evidence, KeyIndex};
 use crate::machine::NodeNo;
 
 /// What a run saw of its rings. Empty if the ring did not change.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Rings {
     /// The rings in the order of their numbers.
     pub seen: Vec<Ring>,
     /// When nodes took a ring, in the order of the times.
     pub taken: Vec<RingTaken>,
     /// When nodes held which replica, in the order of the first times.
-    #[serde(default)]
     pub held: Vec<Held>,
     /// When nodes began to remove data that they did not hold any more.
-    #[serde(default)]
     pub cleared: Vec<Cleared>,
     /// The nodes that were removed.
-    #[serde(default)]
     pub removed: Vec<Removed>,
 }
 
 /// A node was removed from the ring. What it holds does not count any more.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Removed {
     /// The node.
     pub node: NodeNo,
@@ -39,7 +34,7 @@ pub struct Removed {
 }
 
 /// A node answers for a replica of a partition.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Held {
     /// The partition's number.
     pub partition: u64,
@@ -52,12 +47,11 @@ pub struct Held {
     /// Until when: it gave the replica away, or its process ended. `None`: until the end.
     pub to_ns: Option<u64>,
     /// It ended while the process ran.
-    #[serde(default)]
     pub is_given: bool,
 }
 
 /// A node begins to remove its data of a partition.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Cleared {
     /// The partition's number.
     pub partition: u64,
@@ -68,7 +62,7 @@ pub struct Cleared {
 }
 
 /// One ring.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ring {
     /// Its number.
     pub number: u64,
@@ -81,7 +75,7 @@ pub struct Ring {
 }
 
 /// From `at_ns` on, `node` has the ring `number`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RingTaken {
     /// The node.
     pub node: NodeNo,

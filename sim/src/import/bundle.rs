@@ -16,7 +16,7 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// Why a file does not become a plan.
 #[derive(Debug, thiserror::Error)]
-pub enum BundleError {
+pub(crate) enum BundleError {
     /// It cannot be read, or is no tar file.
     #[error("cannot read it as a tar file: {0}")]
     Tar(#[from] io::Error),
@@ -33,7 +33,7 @@ pub enum BundleError {
 
 /// What each node has recorded, by its name.
 #[derive(Debug, Default)]
-pub struct Bundle {
+pub(crate) struct Bundle {
     pub(super) nodes: BTreeMap<String, Recorded>,
 }
 
@@ -84,7 +84,7 @@ impl Bundle {
     ///
     /// # Errors
     /// It is no tar file.
-    pub fn read(from: impl Read) -> Result<Self, BundleError> {
+    pub(crate) fn read(from: impl Read) -> Result<Self, BundleError> {
         let mut bundle = Self::default();
         for entry in tar::Archive::new(from).entries()? {
             let mut entry = entry?;

@@ -25,7 +25,7 @@ use starling::http::date::rfc3339;
 
 use crate::plan::{ClientPlan, ClusterPlan, Length, Link, Links, VERSION};
 
-pub use bundle::{Bundle, BundleError};
+pub(crate) use bundle::{Bundle, BundleError};
 use cluster::Cluster;
 
 /// The least time of the run after the last event, in which the nodes become equal.
@@ -33,7 +33,7 @@ const HEALING_MS: u64 = 20_000;
 
 /// A plan, and what people should know of it.
 #[derive(Debug)]
-pub struct Imported {
+pub(crate) struct Imported {
     /// The plan. It can run.
     pub plan: ClusterPlan,
     /// What was taken over and what was not, a sentence each.
@@ -69,7 +69,7 @@ impl Window {
 ///
 /// # Errors
 /// The bundle has no events, or what it says cannot run.
-pub fn import(bundle: &Bundle, longest: Duration) -> Result<Imported, BundleError> {
+pub(crate) fn import(bundle: &Bundle, longest: Duration) -> Result<Imported, BundleError> {
     let window = Window::of(bundle, longest).ok_or(BundleError::Empty)?;
     let cluster = Cluster::of(bundle, window)?;
     let mut notes = cluster.notes(window);

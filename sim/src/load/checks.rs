@@ -4,20 +4,21 @@ use starling_harness::report::{Report, Verdict};
 
 use super::course::Measurements;
 use super::nodes::{BUFFER_BYTES, Backlogs};
-use crate::oracle::{self, Check};
+use crate::oracle::{Check, Invariant};
 
 /// Under steady load, dead keys, hints, disk space and memory stop growing.
-const LEVELS_OFF: Check = Check::liveness(12, "backlogs-level-off");
+const LEVELS_OFF: Check = Check::liveness(Invariant::Bounds, "backlogs-level-off");
 
 /// The cluster accepts the load. Without this, one that refuses all requests would pass.
-const LOAD_ACCEPTED: Check = Check::liveness(7, "load-accepted");
+const LOAD_ACCEPTED: Check = Check::liveness(Invariant::Availability, "load-accepted");
 
 /// Beside a sick node, the clients of each other node keep half of the successful requests that
 /// they have if it is dead.
-const NO_WORSE_THAN_DEAD: Check = Check::liveness(7, "sick-no-worse-than-dead");
+const NO_WORSE_THAN_DEAD: Check =
+    Check::liveness(Invariant::Availability, "sick-no-worse-than-dead");
 
 /// A node whose logs are lost takes no more writes, since a restart would not find them.
-const NO_WRITE_TO_LOST_LOG: Check = Check::safety(11, "no-write-to-lost-log");
+const NO_WRITE_TO_LOST_LOG: Check = Check::safety(Invariant::Durability, "no-write-to-lost-log");
 
 /// How far the mean of the third minute may be above that of the second. A backlog that has grown
 /// evenly since the start is 67 % above it.
@@ -94,6 +95,6 @@ fn record(report: &mut Report, check: Check, holds: bool, why: &str) {
         return;
     }
     report.verdict = if check.is_liveness { Verdict::Liveness } else { Verdict::Safety };
-    report.violated.insert(check.point, oracle::name(check.point).to_owned());
+    report.violated.insert(check.invariant.number(), check.invariant.name().to_owned());
     report.set_findings([report.findings(), &[check.finding(format!("{why}."))]].concat());
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::Observed;
 use super::protocol::Noted;
+use crate::history::Evidence;
 use crate::history::{Effect, RingTaken, Target};
 use crate::machine::{Machine, NodeNo};
 
@@ -12,7 +12,7 @@ use crate::machine::{Machine, NodeNo};
 /// gives its number to another one, and the checks must tell the two apart.
 pub(crate) const RECOVERED: u64 = 1 << 48;
 
-impl Observed {
+impl Evidence {
     /// True if a disaster lasts at some moment of this time.
     pub(crate) fn in_disaster(&self, from_ns: u64, to_ns: u64) -> bool {
         self.disaster.as_ref().is_some_and(|span| span.start <= to_ns && from_ns <= span.end)
@@ -23,18 +23,6 @@ impl Observed {
         let exceeded_ns = self.budget_exceeded_ns().filter(|_| !self.terms.has_budget);
         let from_ns = exceeded_ns.into_iter().chain(self.removals.forgotten_ns).min();
         self.disaster = from_ns.map(|start| Range { start, end: u64::MAX });
-    }
-
-    /// Finds the disaster in public evidence, which shows a recovery only in its rings. Evidence
-    /// without rings has no agreement that a disaster could break.
-    pub(crate) fn find_recorded_disaster(&mut self) {
-        if self.rings.taken.is_empty() && self.rings.seen.is_empty() {
-            return;
-        }
-        self.find_disaster();
-        if let Some(ring) = self.rings.taken.iter().find(|ring| ring.number >= RECOVERED) {
-            self.end_disaster(ring.at_ns);
-        }
     }
 
     fn end_disaster(&mut self, at_ns: u64) {

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Observed;
 use crate::history::Effect;
+use crate::history::Evidence;
 use crate::machine::{Machine, NodeNo};
 use crate::plan::{Level, Link, Links, NodePlan};
 
@@ -140,7 +140,7 @@ impl Layout {
     }
 }
 
-impl Observed {
+impl Evidence {
     /// True if the link had a fault in this time, or lost or delayed a TCP packet, in either
     /// direction. Faults of the two machines do not count, and no recovery time is added.
     pub(crate) fn link_disturbed(

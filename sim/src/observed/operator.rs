@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Observed;
+use crate::history::Evidence;
 use crate::history::{OpId, Operation};
 use crate::machine::NodeNo;
 use crate::plan::access::Access;
@@ -198,7 +198,7 @@ impl Purpose {
     ];
 }
 
-impl Observed {
+impl Evidence {
     /// True if `op` has level `global`. Then its `need` and `n` count the replicas of all
     /// datacenters.
     pub(crate) fn is_global(&self, op: &Operation) -> bool {

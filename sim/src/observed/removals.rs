@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Observed;
+use crate::history::Evidence;
 use crate::machine::NodeNo;
 
 /// The removed nodes that one ring lists, each with the number of the ring that removed it.
@@ -17,7 +17,7 @@ pub(crate) struct Removals {
     pub(crate) forgotten_ns: Option<u64>,
 }
 
-impl Observed {
+impl Evidence {
     /// The nodes that were removed and did not know it, at some time from `from_ns` to `to_ns`.
     pub(crate) fn removed_unawares(&self, from_ns: u64, to_ns: u64) -> Vec<NodeNo> {
         let mut nodes = Vec::new();

@@ -11,17 +11,17 @@
 //! had a fault. Tokens expire by that clock.
 
 use super::story::seconds;
-use super::{Check, Ledger};
+use super::{Check, Invariant, Ledger};
 use crate::history::Effect;
+use crate::history::Evidence;
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::operator::{Probe, Purpose, Token};
 use crate::plan::access::{Access, Edit};
 
 /// An invalid access token gets 401, one without the right gets 403, and any other gets neither.
 ///
 /// Revocation during a waiting read is not checked.
-const ACCESS_CONTROL: Check = Check::safety(13, "access-control");
+const ACCESS_CONTROL: Check = Check::safety(Invariant::AccessControl, "access-control");
 
 /// Nodes reload the secret file within 5 s. The rest is for a clock that is 10 % slow, and for the
 /// edit itself.
@@ -29,7 +29,7 @@ const RELOAD_NS: u64 = 5_800_000_000;
 /// The most that a wall clock without a fault drifts in a run.
 const DRIFT_NS: u64 = 50_000_000;
 
-pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(super) fn check(evidence: &Evidence, found: &mut Ledger) {
     let Some(access) = evidence.operator.access else { return };
     for probe in &evidence.operator.probes {
         let validity = is_valid(evidence, access, probe);
@@ -53,7 +53,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
 }
 
 /// Whether the node must accept the token of `probe`, or the exemption if it may do either.
-fn is_valid(evidence: &Observed, access: Access, probe: &Probe) -> Result<bool, &'static str> {
+fn is_valid(evidence: &Evidence, access: Access, probe: &Probe) -> Result<bool, &'static str> {
     let until = |from_ns: u64, within_ns: u64, exemption| match probe.end_ns < from_ns {
         true => Ok(true),
         false if probe.start_ns > from_ns + within_ns => Ok(false),
@@ -83,7 +83,7 @@ fn is_valid(evidence: &Observed, access: Access, probe: &Probe) -> Result<bool, 
 }
 
 /// The time in which `node` reloads a file that is edited at `at_ns`. Pauses do not count.
-fn reload_ns(evidence: &Observed, node: NodeNo, at_ns: u64) -> u64 {
+fn reload_ns(evidence: &Evidence, node: NodeNo, at_ns: u64) -> u64 {
     let pauses = evidence.disturbances.iter().filter(|d| d.fault == Effect::Paused.on(node));
     pauses.fold(RELOAD_NS, |within_ns, pause| match pause.overlaps(at_ns, at_ns + within_ns) {
         true => within_ns + pause.end_ns - pause.start_ns.max(at_ns),

@@ -32,23 +32,23 @@ use std::collections::BTreeMap;
 use super::knowledge::disaster;
 use super::knowledge::old_ring::{LEARNED_NS, is_unaware, was_calm};
 use super::steps::first_of;
+use crate::history::Evidence;
 use crate::history::{Cleared, Health, Held, Listed, Membership, RingTaken, Rings, View};
-use crate::observed::Observed;
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// After healing, each node has the same members and ring as the others.
 ///
 /// While incarnations keep rising, it must have those that any node knew half the detection bound
 /// earlier.
-const AGREEMENT: Check = Check::liveness(10, "agreement");
+const AGREEMENT: Check = Check::liveness(Invariant::Agreement, "agreement");
 /// No two nodes adopt different rings with the same number.
-const ONE_RING: Check = Check::safety(10, "one-ring-per-number");
+const ONE_RING: Check = Check::safety(Invariant::Agreement, "one-ring-per-number");
 /// While a node holds a replica, no other node does.
-const ONE_HOLDER: Check = Check::safety(10, "one-holder");
+const ONE_HOLDER: Check = Check::safety(Invariant::Agreement, "one-holder");
 /// A node deletes a replica only when another node holds it.
-const HELD_ELSEWHERE: Check = Check::safety(10, "hand-over-before-delete");
+const HELD_ELSEWHERE: Check = Check::safety(Invariant::Agreement, "hand-over-before-delete");
 
-pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(super) fn check(evidence: &Evidence, found: &mut Ledger) {
     two_rings(evidence, found);
     two_holders(evidence, found);
     cleared_early(evidence, found);
@@ -67,7 +67,7 @@ fn report(found: &mut Ledger, check: Check, problem: Option<String>) {
 }
 
 /// Two rings with the same number.
-fn two_rings(evidence: &Observed, found: &mut Ledger) {
+fn two_rings(evidence: &Evidence, found: &mut Ledger) {
     let mut first: BTreeMap<u64, &RingTaken> = BTreeMap::new();
     for ring in &evidence.rings.taken {
         let one = first.entry(ring.number).or_insert(ring);
@@ -92,7 +92,7 @@ fn is_removed(rings: &Rings, held: &Held) -> bool {
 
 /// True if the node runs on a disk image from before this replica moved, and lets go in
 /// time. It serves what the image holds until it learns better.
-fn is_from_image(evidence: &Observed, held: &Held) -> bool {
+fn is_from_image(evidence: &Evidence, held: &Held) -> bool {
     let all = evidence.rings.held.iter();
     let same =
         all.filter(|other| (other.partition, other.replica) == (held.partition, held.replica));
@@ -107,7 +107,7 @@ fn is_from_image(evidence: &Observed, held: &Held) -> bool {
 }
 
 /// True if the node took this replica while it could not know of the present ring, and has let go.
-fn is_from_old_ring(evidence: &Observed, held: &Held) -> bool {
+fn is_from_old_ring(evidence: &Evidence, held: &Held) -> bool {
     // A replica of the first ring counts from the start of the process, which first listens.
     let first = evidence.rings.taken.iter().filter(|t| t.node == held.node && t.number == 1);
     let span = held.from_ns..held.to_ns.unwrap_or(0);
@@ -116,7 +116,7 @@ fn is_from_old_ring(evidence: &Observed, held: &Held) -> bool {
 }
 
 /// True if `held` ends, and does so before its node had the time to learn of another holder.
-fn lets_go(evidence: &Observed, held: &Held) -> bool {
+fn lets_go(evidence: &Evidence, held: &Held) -> bool {
     let Some(to_ns) = held.to_ns else { return false };
     let mut others = evidence.rings.held.iter().filter(|other| {
         (other.partition, other.replica) == (held.partition, held.replica)
@@ -130,7 +130,7 @@ fn lets_go(evidence: &Observed, held: &Held) -> bool {
 }
 
 /// Two nodes that held the same replica at the same time. A removed node does until it hears of it.
-fn two_holders(evidence: &Observed, found: &mut Ledger) {
+fn two_holders(evidence: &Evidence, found: &mut Ledger) {
     let rings = &evidence.rings;
     let mut checked: BTreeMap<(u64, u64), Vec<&Held>> = BTreeMap::new();
     let mut in_order: Vec<&Held> = rings.held.iter().collect();
@@ -162,7 +162,7 @@ fn two_holders(evidence: &Observed, found: &mut Ledger) {
 }
 
 /// The exemption, if two nodes share a replica only during a disaster, and by different rings.
-fn split_by_disaster(evidence: &Observed, before: &Held, held: &Held) -> Option<&'static str> {
+fn split_by_disaster(evidence: &Evidence, before: &Held, held: &Held) -> Option<&'static str> {
     let ring = |one: &Held| evidence.stored_ring(one.node, held.from_ns).map(|ring| ring.digest);
     let to_ns = before.to_ns.unwrap_or(u64::MAX).min(held.to_ns.unwrap_or(u64::MAX));
     let is_split = ring(held).is_none() || ring(before) != ring(held);
@@ -171,7 +171,7 @@ fn split_by_disaster(evidence: &Observed, before: &Held, held: &Held) -> Option<
 }
 
 /// True if the ring that the node of `held` has at `at_ns` lacks that replica.
-fn is_retired(evidence: &Observed, held: &Held, at_ns: u64) -> bool {
+fn is_retired(evidence: &Evidence, held: &Held, at_ns: u64) -> bool {
     let ring = evidence.stored_ring(held.node, at_ns);
     match ring.and_then(|ring| evidence.registers.acceptors.get(&ring.digest)) {
         Some(factors) => factors.iter().flatten().all(|id| u64::from(*id) != held.replica),
@@ -180,7 +180,7 @@ fn is_retired(evidence: &Observed, held: &Held, at_ns: u64) -> bool {
 }
 
 /// A node that gave its replica away, and removed the data before another node took the replica.
-fn cleared_early(evidence: &Observed, found: &mut Ledger) {
+fn cleared_early(evidence: &Evidence, found: &mut Ledger) {
     let rings = &evidence.rings;
     for Cleared { partition, node, at_ns } in &rings.cleared {
         let of_partition = |held: &&Held| held.partition == *partition;

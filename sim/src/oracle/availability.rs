@@ -26,17 +26,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::placement::{Placement, Site, counts, datacenter, quorums};
 use super::story::{Story, answer, request, seconds};
-use super::{Check, Ledger};
+use super::{Check, Invariant, Ledger};
+use crate::history::Evidence;
 use crate::history::{Disturbance, Effect, Kind, Operation, Outcome};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::plan::Level;
 use crate::plan::deadlines::Deadline;
 
 /// A request that the plan marks succeeds.
-const AVAILABILITY: Check = Check::liveness(7, "availability");
+const AVAILABILITY: Check = Check::liveness(Invariant::Availability, "availability");
 /// A marked request meets its deadline.
-const LATENCY: Check = Check::liveness(7, "latency");
+const LATENCY: Check = Check::liveness(Invariant::Availability, "latency");
 
 const MS: u64 = 1_000_000;
 
@@ -56,7 +56,7 @@ struct Due {
 }
 
 /// Returns the number of responses whose time it checked.
-pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) -> u64 {
+pub(super) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Ledger) -> u64 {
     let (requests, mut timed) = (requests(evidence), 0);
     for together in &requests {
         let dues = together.iter().map(|op| due(evidence, op));
@@ -88,7 +88,7 @@ pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
                     request(op),
                     seconds(op.start_ns)
                 );
-                found.report(check, story.violation(7, op.key, vec![op.id], text));
+                found.report(story.violation(check, op.key, vec![op.id], text));
             };
             let is_timed = matches!(op.outcome, Outcome::Got(_) | Outcome::Acked { .. })
                 && !op.asked.lists_bucket();
@@ -123,12 +123,12 @@ pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
 }
 
 /// The time that `op` may take by itself, beside its wait; `None`: it need not succeed.
-pub(super) fn due_ns(evidence: &Observed, op: &Operation) -> Option<u64> {
+pub(super) fn due_ns(evidence: &Evidence, op: &Operation) -> Option<u64> {
     due(evidence, op).filter(|due| !due.has_too_few_to_search).map(|due| due.time_ns)
 }
 
 /// What `op` is granted; `None`: it is no case.
-fn due(evidence: &Observed, op: &Operation) -> Option<Due> {
+fn due(evidence: &Evidence, op: &Operation) -> Option<Due> {
     let terms = &evidence.terms;
     let Some(mut mark) = terms.mark(op.node, op.start_ns) else {
         return Some(Due { time_ns: calm_ns(evidence, op)?, has_too_few_to_search: false });
@@ -149,7 +149,7 @@ const fn waits_ns(op: &Operation) -> u64 {
 }
 
 /// What `mark` grants `op`; `None`: it needs one of the nodes that fail.
-fn marked(evidence: &Observed, op: &Operation, mark: &Deadline) -> Option<Due> {
+fn marked(evidence: &Evidence, op: &Operation, mark: &Deadline) -> Option<Due> {
     let (placement, here) = (Placement::of(evidence, op), datacenter(evidence, op.node));
     let (serving, needed) = (placement.serving(here), placement.needed(evidence, op));
     let is_remote = |sites: &[&Site]| sites.iter().any(|site| site.datacenter != here);
@@ -246,7 +246,7 @@ fn marked(evidence: &Observed, op: &Operation, mark: &Deadline) -> Option<Due> {
 }
 
 /// True if one of `nodes` fails in an earlier mark, so lately that others may still avoid it.
-fn may_seem_slow(evidence: &Observed, nodes: &BTreeSet<NodeNo>, mark: &Deadline) -> bool {
+fn may_seem_slow(evidence: &Evidence, nodes: &BTreeSet<NodeNo>, mark: &Deadline) -> bool {
     evidence.terms.deadlines.iter().any(|earlier| {
         (earlier.to_ms..earlier.to_ms + SLOW_FOR_MS).contains(&mark.from_ms)
             && earlier.without.iter().any(|node| nodes.contains(node))
@@ -254,7 +254,7 @@ fn may_seem_slow(evidence: &Observed, nodes: &BTreeSet<NodeNo>, mark: &Deadline)
 }
 
 /// The time of `op` in a run without a contract, if nothing at all has been wrong for a while.
-fn calm_ns(evidence: &Observed, op: &Operation) -> Option<u64> {
+fn calm_ns(evidence: &Evidence, op: &Operation) -> Option<u64> {
     let rules = evidence.rules;
     let from_ns = op.start_ns.saturating_sub(rules.recovery_ns);
     let is_wrong = |d: &Disturbance| {
@@ -276,7 +276,7 @@ fn calm_ns(evidence: &Observed, op: &Operation) -> Option<u64> {
 }
 
 /// All requests in the order of their starts. Those of one batch or pipeline are together.
-fn requests(evidence: &Observed) -> Vec<Vec<&Operation>> {
+fn requests(evidence: &Evidence) -> Vec<Vec<&Operation>> {
     let mut groups: BTreeMap<_, Vec<&Operation>> = BTreeMap::new();
     for op in &evidence.history.ops {
         groups.entry((op.start_ns, op.client, op.asked.listed)).or_default().push(op);

@@ -7,21 +7,22 @@
 use std::collections::BTreeMap;
 
 use super::story::seconds;
+use crate::history::Evidence;
 use crate::history::Sample;
-use crate::observed::{Leftover, Observed};
-use crate::oracle::{Check, Ledger};
+use crate::observed::Leftover;
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// Each sample of a gauge is within its limit.
 ///
 /// Gauges are sampled once a second, so a shorter peak is missed.
-const BOUNDS: Check = Check::safety(12, "bounds");
+const BOUNDS: Check = Check::safety(Invariant::Bounds, "bounds");
 
 /// Within 30 s of the last request, each count of work in flight is zero at some moment.
 ///
 /// So a leak shows long before it reaches a limit.
-const AT_REST: Check = Check::liveness(12, "at-rest");
+const AT_REST: Check = Check::liveness(Invariant::Bounds, "at-rest");
 
-pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(super) fn check(evidence: &Evidence, found: &mut Ledger) {
     found.count_many(AT_REST, None, evidence.leftovers.len() as u64);
     for Leftover { node, what, count } in evidence.leftovers.iter().filter(|one| one.count > 0) {
         let explanation = format!("at rest, {node} still counts {count} {what}.");

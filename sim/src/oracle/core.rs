@@ -18,9 +18,9 @@
 
 use super::steps::first_of;
 use super::story::seconds;
-use super::{Check, Ledger};
+use super::{Check, Invariant, Ledger};
 use crate::history::Effect;
-use crate::observed::Observed;
+use crate::history::Evidence;
 use crate::observed::core::{Awaited, Core, Missed, Wait};
 use crate::observed::network::Incident;
 use crate::observed::protocol::{Note, Noted};
@@ -31,19 +31,19 @@ use crate::observed::registers::RegisterStep;
 /// Each node gets a strict write, a read and a sloppy write, at the highest levels that the core
 /// can meet in its datacenter. With a majority it also gets a linearizable write. While the ring is
 /// open it gets only the sloppy write, for a key whose replicas do not move.
-const SERVES: Check = Check::liveness(7, "core-serves");
+const SERVES: Check = Check::liveness(Invariant::Availability, "core-serves");
 /// Hints for a node that is up are delivered in time.
 ///
 /// Each hint of a holder adds a round trip and a write to the bound.
-const HINTS: Check = Check::liveness(9, "hint-time");
+const HINTS: Check = Check::liveness(Invariant::HintedHandoff, "hint-time");
 /// A write for a replica that is away gets a hint, and reaches it in time after its return.
-const HANDOFF: Check = Check::liveness(9, "hint-arrives");
+const HANDOFF: Check = Check::liveness(Invariant::HintedHandoff, "hint-arrives");
 /// Anti-entropy spreads writes in time: within the healthy core, and then to all replicas.
-const REPAIR: Check = Check::liveness(3, "repair-time");
+const REPAIR: Check = Check::liveness(Invariant::Convergence, "repair-time");
 /// After the outages, all nodes see each other as up within the detection bound.
-const SPLIT_ENDS: Check = Check::liveness(8, "split-ends");
+const SPLIT_ENDS: Check = Check::liveness(Invariant::FailureDetection, "split-ends");
 
-pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(super) fn check(evidence: &Evidence, found: &mut Ledger) {
     let Some(core) = &evidence.core else { return };
     for wait in &core.waits {
         let check = match wait.what {
@@ -76,7 +76,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
 
 /// The write that `wait` is for, and what nodes have noted since it began.
 fn missed<'a>(
-    evidence: &'a Observed,
+    evidence: &'a Evidence,
     core: &'a Core,
     wait: &Wait,
 ) -> Option<(&'a Missed, &'a [Note])> {
@@ -93,7 +93,7 @@ fn has_hint(write: &Missed, notes: &[Note]) -> bool {
 }
 
 /// Says so if no node kept a hint of that write. Anti-entropy may have hidden it.
-fn unhinted(evidence: &Observed, core: &Core, wait: &Wait) -> Option<String> {
+fn unhinted(evidence: &Evidence, core: &Core, wait: &Wait) -> Option<String> {
     let (write, notes) = missed(evidence, core, wait)?;
     (!has_hint(write, notes))
         .then(|| format!("no node kept a hint of {} for {}", write.key, write.owner))
@@ -112,7 +112,7 @@ pub(super) fn circumstances(core: &Core) -> String {
     )
 }
 
-fn exemption(evidence: &Observed, core: &Core, wait: &Wait, to_ns: u64) -> Option<&'static str> {
+fn exemption(evidence: &Evidence, core: &Core, wait: &Wait, to_ns: u64) -> Option<&'static str> {
     let missed = missed(evidence, core, wait);
     // A limit explains a long wait only if it is still reached in the end.
     let lately_ns = wait.from_ns.max(to_ns.saturating_sub(evidence.rules.recovery_ns));

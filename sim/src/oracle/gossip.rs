@@ -46,13 +46,13 @@ mod outages;
 use std::collections::BTreeSet;
 
 use super::story::seconds;
+use crate::history::Evidence;
 use crate::history::{
     Belief, Disturbance, Effect, Ending, Fault, Health, Membership, Process, Target,
 };
 use crate::machine::{Machine, NodeNo};
-use crate::observed::Observed;
 use crate::observed::core::Core;
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// The other nodes mark a silent node down within the detection bound.
 ///
@@ -63,11 +63,11 @@ use crate::oracle::{Check, Ledger};
 /// It is 15 after irregular heartbeats: a start, pause or isolation within 12 intervals, or a bad
 /// link or more than two faults within 32. After a start, only the intervals count in which
 /// heartbeats could arrive. It stays at 45 if they have lately come through another datacenter.
-const FOUND: Check = Check::liveness(8, "failure-detection");
+const FOUND: Check = Check::liveness(Invariant::FailureDetection, "failure-detection");
 /// No node marks a running process down.
-const MISTAKEN: Check = Check::safety(8, "false-positive");
+const MISTAKEN: Check = Check::safety(Invariant::FailureDetection, "false-positive");
 /// In the end, each node sees each other one as up.
-const ALL_UP: Check = Check::liveness(8, "up-after-healing");
+const ALL_UP: Check = Check::liveness(Invariant::FailureDetection, "up-after-healing");
 
 /// The longest time between a process's goodbye and its end: `timeouts.drain_ms` for clients, the
 /// same for peers, and what its disk takes.
@@ -76,7 +76,7 @@ const LEAVING_NS: u64 = 25_000_000_000;
 /// A case of rule 2 is a running node at one moment. Moments are counted at this interval.
 const CASE_NS: usize = 1_000_000_000;
 
-pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(super) fn check(evidence: &Evidence, found: &mut Ledger) {
     let Some(membership) = &evidence.membership else { return };
     let watch = Watch {
         evidence,
@@ -102,7 +102,7 @@ const fn is_gone(state: Health) -> bool {
 }
 
 struct Watch<'a> {
-    evidence: &'a Observed,
+    evidence: &'a Evidence,
     membership: &'a Membership,
     disturbances: &'a [Disturbance],
     core: Option<&'a Core>,

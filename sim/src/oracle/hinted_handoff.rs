@@ -32,24 +32,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::steps::{first_of, recovered_ns};
 use super::story::seconds;
+use crate::history::Evidence;
 use crate::history::{Effect, Fault, HintChange, HintNote, Hints, KeyIndex, Target};
 use crate::machine::{Machine, NodeNo};
-use crate::observed::Observed;
 use crate::observed::calm::after_running;
 use crate::observed::protocol::Noted;
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// No hint is left after healing.
-const DRAINED: Check = Check::liveness(9, "hints-drained");
+const DRAINED: Check = Check::liveness(Invariant::HintedHandoff, "hints-drained");
 /// Each hint is kept until it is delivered or expires.
-const KEPT: Check = Check::safety(9, "hint-kept");
+const KEPT: Check = Check::safety(Invariant::HintedHandoff, "hint-kept");
 /// A hint expires only when it is as old as `hints.age_s`.
-const AGE: Check = Check::safety(9, "hint-age");
+const AGE: Check = Check::safety(Invariant::HintedHandoff, "hint-age");
 
 /// One hint: its holder, its owner and its key.
 type Place = (NodeNo, NodeNo, KeyIndex);
 
-pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(super) fn check(evidence: &Evidence, found: &mut Ledger) {
     let Some(hints) = &evidence.hints else { return };
     let holders: BTreeSet<_> = hints.steps.iter().map(|step| (step.holder, step.owner)).collect();
     found.count_many(DRAINED, hints.left.is_none().then_some("run-ended"), holders.len() as u64);
@@ -74,7 +74,7 @@ pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
 }
 
 struct Case<'a> {
-    evidence: &'a Observed,
+    evidence: &'a Evidence,
     hints: &'a Hints,
 }
 
@@ -192,7 +192,7 @@ impl Case<'_> {
 
 /// True if `node` may have died before it had synced what it stored in this time.
 pub(super) fn may_be_unsynced(
-    evidence: &Observed,
+    evidence: &Evidence,
     node: NodeNo,
     (from_ns, to_ns): (u64, u64),
 ) -> bool {

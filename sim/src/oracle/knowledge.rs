@@ -64,8 +64,8 @@ pub(super) mod undone;
 
 use std::collections::BTreeMap;
 
+use crate::history::Evidence;
 use crate::history::{Got, History, KeyIndex, Kind, OpId, Operation, Outcome, ValueId};
-use crate::observed::Observed;
 use bits::Bits;
 use clocks::{Clocks, Span};
 use majority_time::MajorityTime;
@@ -183,7 +183,7 @@ enum Place {
 impl<'a> KeyView<'a> {
     /// Works through the operations of `key`. The history must be well formed.
     pub(super) fn new(
-        evidence: &'a Observed,
+        evidence: &'a Evidence,
         time: &'a MajorityTime<'a>,
         key: KeyIndex,
         ops: &[&'a Operation],
@@ -253,7 +253,7 @@ impl<'a> KeyView<'a> {
 
     /// The latest time until `at_ns` at which the contacted node can have taken the write or
     /// renewal `op`; `None`: it has had no effect by then.
-    pub(super) fn taken_by(&self, evidence: &Observed, op: &Operation, at_ns: u64) -> Option<u64> {
+    pub(super) fn taken_by(&self, evidence: &Evidence, op: &Operation, at_ns: u64) -> Option<u64> {
         if op.start_ns > at_ns {
             None
         } else if has_response(op) {
@@ -319,7 +319,7 @@ impl<'a> KeyView<'a> {
         items.iter().flat_map(of).take(6).map(|&at| self.attempts[at].op.id)
     }
 
-    fn begin(&mut self, evidence: &Observed, op: &'a Operation, item: Item) {
+    fn begin(&mut self, evidence: &Evidence, op: &'a Operation, item: Item) {
         let at = self.attempts.len();
         let seen = self.seen(evidence, op);
         let acks = self.copies.acks(op);
@@ -351,7 +351,7 @@ impl<'a> KeyView<'a> {
     }
 
     /// From when on a write may be known and not shown, though nothing replaced it; `None`: never.
-    fn hidden_from(&self, evidence: &Observed, op: &Operation, item: Item) -> Option<u64> {
+    fn hidden_from(&self, evidence: &Evidence, op: &Operation, item: Item) -> Option<u64> {
         if let Some(expiry) = self.expiry(op, effective_until(op)) {
             // Replicas collect it by their own clocks, and a request hides it by its node's view.
             let replicas = evidence.data.replicas.filter(|_| self.time.has_clock_fault);
@@ -369,7 +369,7 @@ impl<'a> KeyView<'a> {
         notes.map(|(_, at)| *at).min().filter(|_| item == Item::Deleted)
     }
 
-    fn answer(&mut self, evidence: &Observed, op: &'a Operation, got: &'a Got) {
+    fn answer(&mut self, evidence: &Evidence, op: &'a Operation, got: &'a Got) {
         let horizon = self.attempts.len();
         let mut items = items(got);
         // A listing passes over a key that is deleted or that it knows nothing of.
@@ -382,7 +382,7 @@ impl<'a> KeyView<'a> {
         self.readings.push(Reading { op, got, items, horizon, token, due });
     }
 
-    fn refuse(&mut self, evidence: &Observed, op: &'a Operation) {
+    fn refuse(&mut self, evidence: &Evidence, op: &'a Operation) {
         let seen = self.seen(evidence, op);
         self.by_op.insert(op.id, Place::SiblingRefusal(self.refusals.len()));
         self.refusals.push(SiblingRefusal { op, seen, horizon: self.attempts.len() });
@@ -440,7 +440,7 @@ impl<'a> KeyView<'a> {
     }
 
     /// What the write `op` covers, which begins or is refused now.
-    fn seen(&self, evidence: &Observed, op: &Operation) -> Known {
+    fn seen(&self, evidence: &Evidence, op: &Operation) -> Known {
         match (op.context_from, op.asked.reads) {
             (Some(from), _) => self.token(from),
             (None, Some(need)) => self.all_there(evidence, op, need),
@@ -449,7 +449,7 @@ impl<'a> KeyView<'a> {
     }
 
     /// What a write covers that first reads from `need` replicas.
-    fn all_there(&self, evidence: &Observed, op: &Operation, need: u8) -> Known {
+    fn all_there(&self, evidence: &Evidence, op: &Operation, need: u8) -> Known {
         let end_ns = effective_until(op);
         let mut known = Known::default();
         let begun = self.begins.iter().enumerate().take_while(|(_, begins)| begins.0 <= end_ns);

@@ -8,14 +8,13 @@
 
 use std::collections::BTreeMap;
 
-use super::Violation;
-use crate::history::KeyIndex;
+use super::Invariant;
+use crate::history::{KeyIndex, OpId};
 
 /// One check of an invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Check {
-    /// The number of the invariant.
-    pub(crate) point: u8,
+    pub(crate) invariant: Invariant,
     /// The name. An invariant's main check has the name of the invariant.
     pub(crate) name: &'static str,
     /// True: a violation is something that came late or never. False: it is something wrong.
@@ -24,13 +23,13 @@ pub(crate) struct Check {
 
 impl Check {
     /// A check that something never happens.
-    pub(crate) const fn safety(point: u8, name: &'static str) -> Self {
-        Self { point, name, is_liveness: false }
+    pub(crate) const fn safety(invariant: Invariant, name: &'static str) -> Self {
+        Self { invariant, name, is_liveness: false }
     }
 
     /// A check that something happens in time.
-    pub(crate) const fn liveness(point: u8, name: &'static str) -> Self {
-        Self { point, name, is_liveness: true }
+    pub(crate) const fn liveness(invariant: Invariant, name: &'static str) -> Self {
+        Self { invariant, name, is_liveness: true }
     }
 
     /// The name in output: `invariant`, or `invariant/check`.
@@ -42,8 +41,8 @@ impl Check {
     /// A finding of this check. Its words do not tell it from others.
     #[cfg(madsim)]
     pub(crate) fn finding(self, text: String) -> starling_harness::report::Finding {
-        let (invariant, mut finding) =
-            (super::name(self.point), starling_harness::report::Finding::new(text));
+        let invariant = self.invariant.name();
+        let mut finding = starling_harness::report::Finding::new(text);
         finding.invariant = Some(invariant.to_owned());
         finding.check = (invariant != self.name).then(|| self.name.to_owned());
         finding.variant = Some(String::new());
@@ -51,11 +50,18 @@ impl Check {
     }
 }
 
-/// A violation, and what its released type has no room for.
+/// A case that has failed its check.
 #[derive(Debug)]
-pub(crate) struct Found {
+pub(crate) struct Violation {
     pub(crate) check: Check,
-    pub(crate) violation: Violation,
+    /// The key; `None`: it concerns none.
+    pub(crate) key: Option<KeyIndex>,
+    /// The operations that prove it, the accused one first.
+    pub(crate) ops: Vec<OpId>,
+    /// One paragraph: what was promised, what happened, and why nothing excuses it.
+    pub(crate) explanation: String,
+    /// The part of the key's history that a reader needs, one operation a line.
+    pub(crate) story: Vec<String>,
     /// When it has shown, if its operations do not tell.
     pub(crate) at_ns: Option<u64>,
 }
@@ -63,17 +69,22 @@ pub(crate) struct Found {
 /// The violations and counts of one run.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
-    pub(crate) violations: Vec<Found>,
+    pub(crate) violations: Vec<Violation>,
     /// The number of cases, by check and by the reason of their exemption; `None`: checked.
     pub(crate) cases: BTreeMap<(Check, Option<&'static str>), u64>,
     /// The checked cases that missed the time of the manual, and were within the plan's grace.
     pub(crate) late: BTreeMap<Check, u64>,
 }
 
-impl Found {
+impl Violation {
+    /// A violation that concerns no key and no operation.
+    pub(crate) fn new(check: Check, explanation: String) -> Self {
+        Self { check, key: None, ops: Vec::new(), explanation, story: Vec::new(), at_ns: None }
+    }
+
     /// Names the key that it is about, so that its page follows that key.
     pub(crate) fn about(&mut self, key: impl Into<Option<KeyIndex>>) {
-        self.violation.key = key.into();
+        self.key = key.into();
     }
 }
 
@@ -97,8 +108,8 @@ impl Ledger {
     }
 
     /// Reports a violation. Its case is [counted](Self::count) separately.
-    pub(crate) fn report(&mut self, check: Check, violation: Violation) {
-        self.violations.push(Found { check, violation, at_ns: None });
+    pub(crate) fn report(&mut self, violation: Violation) {
+        self.violations.push(violation);
     }
 
     /// Reports a violation that concerns no operation, and has shown at this time.
@@ -107,16 +118,15 @@ impl Ledger {
         check: Check,
         at_ns: u64,
         explanation: String,
-    ) -> &mut Found {
+    ) -> &mut Violation {
         let found = self.report_words(check, explanation);
         found.at_ns = Some(at_ns);
         found
     }
 
     /// The same for one that shows only when the run has ended.
-    pub(crate) fn report_words(&mut self, check: Check, explanation: String) -> &mut Found {
-        let (point, ops, story) = (check.point, Vec::new(), Vec::new());
-        self.report(check, Violation { point, key: None, ops, explanation, story });
+    pub(crate) fn report_words(&mut self, check: Check, explanation: String) -> &mut Violation {
+        self.report(Violation::new(check, explanation));
         self.violations.last_mut().expect("one has just been added")
     }
 

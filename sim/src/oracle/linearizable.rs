@@ -31,16 +31,16 @@ use starling_harness::{Call, Check as _, Model, Outcome, linearizable};
 
 use super::knowledge::old_image::is_unrecognized;
 use super::story::seconds;
-use super::{Check, Ledger, Violation};
+use super::{Check, Invariant, Ledger, Violation};
+use crate::history::Evidence;
 use crate::history::{Effect, Target};
 use crate::machine::{Machine, NodeNo};
-use crate::observed::Observed;
 use crate::observed::protocol::Noted;
 use crate::observed::registers::{Asked, Got, If, RegisterStep, Request, Version};
 use register_expiry::Lifetimes;
 
 /// One order of a key's requests explains all their responses.
-const LINEARIZABILITY: Check = Check::safety(14, "linearizability");
+const LINEARIZABILITY: Check = Check::safety(Invariant::Linearizability, "linearizability");
 
 /// How far clocks without a fault may be apart.
 pub(super) const SKEW_NS: u64 = 100_000_000;
@@ -93,7 +93,7 @@ impl Model for Register {
     }
 }
 
-pub(super) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(super) fn check(evidence: &Evidence, found: &mut Ledger) {
     let all = &evidence.registers.requests;
     let lifetimes = Lifetimes::new(evidence);
     for key in 0..all.iter().map(|request| request.key + 1).max().unwrap_or(0) {
@@ -132,7 +132,7 @@ fn check_calls(calls: &[Call<Op, Response>], requests: &[&Request], found: &mut 
 }
 
 /// The place of the first acked PUT that began after the last loss of `key`.
-fn first_put_after_loss(evidence: &Observed, key: usize, requests: &[&Request]) -> Option<usize> {
+fn first_put_after_loss(evidence: &Evidence, key: usize, requests: &[&Request]) -> Option<usize> {
     let last_ns = losses(evidence, key).last()?.at_ns;
     requests.iter().position(|request| {
         matches!((request.asked, request.got), (Asked::Put(..), Got::Written(Some(_))))
@@ -170,7 +170,7 @@ fn calls_from(
 }
 
 /// The time from which on `key` may have lost a chosen value, and the name of that exemption.
-pub(super) fn promise_ends(evidence: &Observed, key: usize) -> Option<(u64, &'static str)> {
+pub(super) fn promise_ends(evidence: &Evidence, key: usize) -> Option<(u64, &'static str)> {
     let losses = losses(evidence, key);
     let silent = losses.iter().find(|loss| loss.is_silent).map(|loss| (loss.at_ns, "silent-loss"));
     let majority = losses.iter().map(|loss| loss.at_ns).find(|at_ns| {
@@ -191,7 +191,7 @@ pub(super) struct Loss {
 }
 
 /// When `node` had all votes again, after it noticed that its directory was replaced at `at_ns`.
-fn recovered_ns(evidence: &Observed, node: NodeNo, at_ns: u64) -> Option<u64> {
+fn recovered_ns(evidence: &Evidence, node: NodeNo, at_ns: u64) -> Option<u64> {
     let notes = evidence.protocol.notes.iter();
     let mut later = notes.filter(|note| note.node == node && note.at_ns >= at_ns);
     later.find(|note| note.what == Noted::Register(RegisterStep::VotesLost))?;
@@ -200,7 +200,7 @@ fn recovered_ns(evidence: &Observed, node: NodeNo, at_ns: u64) -> Option<u64> {
 }
 
 /// The losses of the nodes that may hold `key`, in order.
-pub(super) fn losses(evidence: &Observed, key: usize) -> Vec<Loss> {
+pub(super) fn losses(evidence: &Evidence, key: usize) -> Vec<Loss> {
     let registers = &evidence.registers;
     let injected =
         evidence.disturbances.iter().filter_map(|d| {
@@ -305,8 +305,7 @@ pub(super) fn report(
     let lines = requests.iter().enumerate().skip(last.saturating_sub(STORY_MAX));
     let story = lines.take_while(|(_, request)| request.start_ns <= end_ns).map(line).collect();
     let explanation = format!("register {}: {text}.", requests[last].key);
-    let violation = Violation { point: 14, key: None, ops: Vec::new(), explanation, story };
-    found.violations.push(super::Found { check, violation, at_ns: Some(end_ns) });
+    found.report(Violation { story, at_ns: Some(end_ns), ..Violation::new(check, explanation) });
 }
 
 #[cfg(test)]
@@ -319,7 +318,7 @@ mod tests {
     const SECOND: u64 = 1_000_000_000;
 
     /// Requests that follow each other, a second apart.
-    fn evidence(steps: &[(Asked, Got)]) -> Observed {
+    fn evidence(steps: &[(Asked, Got)]) -> Evidence {
         let request = |(at, (asked, got)): (u64, &(Asked, Got))| Request {
             client: ClientNo(1),
             node: NodeNo(1),
@@ -331,14 +330,14 @@ mod tests {
             start_ns: at * SECOND,
             end_ns: at * SECOND + 1,
         };
-        let mut evidence = Observed::default();
+        let mut evidence = Evidence::default();
         evidence.registers.requests = (1..).zip(steps).map(request).collect();
         evidence.registers.homes = vec![NodeNo::first(3).collect()];
         evidence.registers.replicas = 3;
         evidence
     }
 
-    fn passes(evidence: &Observed) -> bool {
+    fn passes(evidence: &Evidence) -> bool {
         let mut found = Ledger::default();
         check(evidence, &mut found);
         found.violations.is_empty()

@@ -10,8 +10,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use super::Violation;
 use super::knowledge::Item;
+use super::{Check, Violation};
 use crate::history::{Evidence, Flaw, Got, KeyIndex, Kind, OpId, Operation, Outcome, ValueId};
 
 /// The most lines of a story.
@@ -43,14 +43,14 @@ impl<'a> Story<'a> {
     /// A violation about `key`, proved by `ops`, the accused one first.
     pub(super) fn violation(
         &self,
-        point: u8,
+        check: Check,
         key: KeyIndex,
         ops: Vec<OpId>,
         explanation: String,
     ) -> Violation {
         let story = self.tell(key, &ops);
         let explanation = format!("key {}: {explanation}", self.evidence.history.key_name(key));
-        Violation { point, key: Some(key), ops, explanation, story }
+        Violation { check, key: Some(key), ops, explanation, story, at_ns: None }
     }
 
     /// Every operation that wrote or showed `value`, on any key.

@@ -6,7 +6,7 @@ use crate::history::{Evidence, FinalState, Kind, OpId, Operation, Outcome, Value
 
 /// The harness recorded something impossible. Nothing was judged. Repair the harness.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Malformed {
+pub(crate) enum Malformed {
     /// An operation is wrong in itself, or contradicts an earlier one.
     #[error("operation {op} is recorded wrongly: {what}")]
     Operation {

@@ -25,7 +25,7 @@ use starling_harness::page::{Event, Request, Story, Told, step};
 use starling_harness::report::Report;
 
 use crate::events::{self, node};
-use crate::oracle::{self, answer, request};
+use crate::oracle::{Invariant, answer, request};
 use crate::plan::ClusterPlan;
 
 pub(crate) use record::Record;
@@ -58,7 +58,8 @@ pub(crate) fn story(plan: &ClusterPlan, report: Report, record: &Record) -> Stor
     let history = &record.evidence.history;
     if let Some(lead) = findings.first() {
         (story.sentence, story.details) = focus::headline(names, lead);
-        story.invariant = lead.invariant.as_deref().and_then(oracle::promise_of);
+        let invariant = lead.invariant.as_deref().and_then(Invariant::called);
+        story.invariant = invariant.map(|one| format!("{}: {}", one.name(), one.statement()));
         story.proof.clone_from(&lead.proof);
     }
     if focus.key.and_then(|key| history.keys.get(key.0 as usize)).is_some_and(|key| key.last_write)

@@ -8,10 +8,10 @@ use starling::domain::hash::WordHash;
 use starling::runtime::time::Instant;
 use starling_harness::report::{Report, Verdict};
 
-use crate::oracle::{self, Check};
+use crate::oracle::{Check, Invariant};
 
 /// No protocol takes a million steps within a second.
-const NO_SPIN: Check = Check::safety(12, "no-spin");
+const NO_SPIN: Check = Check::safety(Invariant::Bounds, "no-spin");
 const STEPS_PER_SECOND_MAX: u64 = 1_000_000;
 
 /// The lines of the trace that a failure shows.
@@ -131,7 +131,7 @@ impl Journal {
         }
         if let Some((check, failure)) = &self.failure {
             report.verdict = if check.is_liveness { Verdict::Liveness } else { Verdict::Safety };
-            report.violated.insert(check.point, oracle::name(check.point).to_owned());
+            report.violated.insert(check.invariant.number(), check.invariant.name().to_owned());
             let at = seconds(failure.at);
             let mut finding = check.finding(format!("at {at:.3}s, {}.", failure.text));
             finding.at_ns = Some(failure.at.as_nanos());

@@ -61,7 +61,6 @@ use crate::events;
 use crate::history::{Evidence, Kind, Outcome, ValueId};
 use crate::machine::NodeNo;
 use crate::measure::quality::Quality;
-use crate::observed::Observed;
 
 use crate::oracle;
 use crate::page::Record;
@@ -159,7 +158,7 @@ impl Remains {
     fn record(self) -> Record {
         Record {
             events: starling_harness::run::events(&self.trace).collect(),
-            evidence: self.driven.evidence.evidence,
+            evidence: self.driven.evidence,
             values: self.driven.values,
             film: self.driven.film,
         }
@@ -198,7 +197,7 @@ fn execute(
     let has_ended = run.evidence.is_ok();
     let mut driven = run.evidence.unwrap_or_default();
     driven.stuck = run.late;
-    driven.evidence.evidence.disturbances.splice(..0, run.disturbances);
+    driven.evidence.disturbances.splice(..0, run.disturbances);
     let mut report = run.report;
     let mut measured = Measured::default();
     if has_ended {
@@ -238,7 +237,7 @@ fn describe(event: &Event) -> Option<String> {
 
 /// Adds to the evidence what nodes noted, as far as it has a place for it.
 fn take_claims(plan: &ClusterPlan, driven: &mut Driven, trace: &Trace) {
-    let Driven { evidence: Observed { evidence, .. }, values, tells_steps, .. } = driven;
+    let Driven { evidence, values, tells_steps, .. } = driven;
     let claims = Claims::read(plan, &evidence.history.keys, trace);
     let most_siblings = samples::most_siblings(plan, &evidence.history, &claims.found);
     evidence.samples.extend(most_siblings);
@@ -267,7 +266,7 @@ fn take_claims(plan: &ClusterPlan, driven: &mut Driven, trace: &Trace) {
 /// What a run leaves for the oracle.
 #[derive(Debug, Default)]
 struct Driven {
-    evidence: Observed,
+    evidence: Evidence,
     /// What did not happen in time.
     stuck: Vec<Finding>,
     /// What an operator found wrong.
@@ -284,7 +283,7 @@ struct Driven {
 
 /// Adds the oracle's verdict and counts to `report`.
 fn judge(driven: &Driven, report: &mut Report) {
-    let (ledger, counted) = match oracle::judge_observed(&driven.evidence) {
+    let (ledger, counted) = match oracle::judge(&driven.evidence) {
         Ok(judged) => judged,
         Err(malformed) => {
             report.verdict = Verdict::Harness;

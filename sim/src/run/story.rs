@@ -27,6 +27,7 @@ use super::cluster::Cluster;
 use super::cluster::node::Starling;
 use super::{Finished, Keeping, execute, lock};
 use crate::events::world;
+pub use crate::history::Health;
 use crate::mutants;
 use crate::plan::ClusterPlan;
 
@@ -198,7 +199,7 @@ impl Subject for Story {
     type Flags = NoFlags;
 
     fn catalog(&self) -> Catalog {
-        let invariants = crate::oracle::names().map(str::to_owned).collect();
+        let invariants = crate::oracle::Invariant::ALL.map(|one| one.name().to_owned()).into();
         Catalog { invariants, mutants: mutants::all().collect(), ..Catalog::default() }
     }
 

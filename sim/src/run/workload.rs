@@ -21,9 +21,9 @@ use super::{Driven, budget, core, extras};
 use crate::events;
 use crate::history::{Evidence, Ring, Rings};
 use crate::machine::ClientNo;
+use crate::observed::Leftover;
 use crate::observed::contract::Terms;
 use crate::observed::core::Core;
-use crate::observed::{Leftover, Observed};
 
 use crate::observed::operator::BucketProbe;
 use crate::plan::ClusterPlan;
@@ -225,7 +225,7 @@ impl run::Workload for Workload {
             leftovers,
             ..
         } = self;
-        let evidence = Evidence {
+        let mut evidence = Evidence {
             history: recorder.take(),
             finals: healed.finals,
             unrepaired: healed.unrepaired,
@@ -236,16 +236,15 @@ impl run::Workload for Workload {
             rings: Rings { seen: rings, ..Rings::default() },
             datacenters: plan.nodes.iter().map(|node| node.datacenter).collect(),
             rules: budget::rules(&plan),
+            terms,
+            core,
+            crowd,
+            leftovers,
+            registers: registers.map(registers::Workload::evidence).unwrap_or_default(),
+            policies: policies.map(policies::Workload::evidence).unwrap_or_default(),
             ..Evidence::default()
         };
-        let mut evidence = Observed::from(evidence);
-        evidence.terms = terms;
-        evidence.core = core;
-        evidence.crowd = crowd;
-        evidence.leftovers = leftovers;
         evidence.operator.buckets = buckets;
-        evidence.registers = registers.map(registers::Workload::evidence).unwrap_or_default();
-        evidence.policies = policies.map(policies::Workload::evidence).unwrap_or_default();
         ring_files.add_to(&mut evidence);
         Driven {
             evidence,

@@ -57,7 +57,7 @@ mod tests {
         summary.add("17", &report);
         let page = summary.render_brief(Duration::from_secs(1), 2);
         assert!(page.lines().count() <= 18 && page.lines().all(|line| line.len() <= 100), "{page}");
-        for name in crate::oracle::names().chain([
+        for name in crate::oracle::Invariant::ALL.map(|one| one.name()).into_iter().chain([
             "invariants stale-read\n",
             "5 checked, 0 exempt",
             " more kinds\n",

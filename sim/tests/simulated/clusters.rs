@@ -8,7 +8,7 @@ use serde_json::Value;
 use starling::client::{Client, ClientError, Request, Response, kv_target};
 use starling::config::{Advertise, Bucket, Config, Conflicts, Member};
 use starling::node::Node;
-use starling_sim::machine::NodeNo;
+use starling_harness::machine::NodeNo;
 use starling_sim::run::default_config;
 use starling_world::link::{self, LinkSpec};
 use starling_world::process::MachineId;

@@ -37,7 +37,7 @@ fn servers_without_bugs_pass() {
 /// Twins differ if something leaks into the simulated world, and only then.
 #[test]
 fn twins_find_each_leak() {
-    use starling_sim::twins::{LEAK, LEAKS};
+    use starling_harness::twins::{LEAK, LEAKS};
     for (leak, is_found) in LEAKS {
         let mut twins = command("lock-server", &folder("leaks"));
         let output = twins.args(["twins", "--seeds", "3"]).env(LEAK, leak).output().unwrap();

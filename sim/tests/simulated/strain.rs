@@ -8,7 +8,7 @@ use rand_chacha::rand_core::RngCore;
 use starling::client::{Client, Request};
 use starling::config::Member;
 use starling::node::Node;
-use starling_sim::machine::NodeNo;
+use starling_harness::machine::NodeNo;
 use starling_sim::run::default_config;
 use starling_world::fs::OpenMode;
 use starling_world::process::MachineId;

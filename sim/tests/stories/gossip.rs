@@ -1,6 +1,6 @@
 //! How nodes find out who is up.
 
-use starling_sim::history::Health;
+use starling_sim::run::story::Health;
 use starling_sim::run::story::Story;
 
 use crate::SECOND;

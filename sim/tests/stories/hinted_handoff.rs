@@ -3,7 +3,7 @@
 use serde_json::json;
 use starling_harness::plan::FaultKind;
 use starling_harness::{Fault, When};
-use starling_sim::history::Health;
+use starling_sim::run::story::Health;
 use starling_sim::run::story::Story;
 
 use crate::SECOND;

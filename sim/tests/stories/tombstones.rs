@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use starling_harness::When;
-use starling_sim::history::Health;
+use starling_sim::run::story::Health;
 use starling_sim::run::story::Story;
 
 use crate::SECOND;

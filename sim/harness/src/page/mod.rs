@@ -72,9 +72,7 @@ impl Page<'_> {
         let Story { sentence, details, invariant, steps, counterexample, .. } = self.story;
         let mut lines = vec![sentence.clone()];
         lines.extend(details.iter().map(|details| shorten_lines(details)));
-        lines.extend(
-            invariant.iter().map(|(at, words)| format!("Violated invariant {at}, {words}")),
-        );
+        lines.extend(invariant.iter().map(|words| format!("Violated invariant {words}")));
         lines.extend((!counterexample.is_empty()).then(String::new));
         lines.extend(counterexample.iter().map(Interval::line));
         lines = vec![self.story.report.with_evidence(&lines.join("\n"))];
@@ -103,7 +101,7 @@ impl Page<'_> {
             "sentence": story.sentence,
             "details": details,
             "evidence": story.report.evidence_beside(&details.concat()).collect::<Vec<_>>(),
-            "point": story.invariant,
+            "invariant": story.invariant,
             "findings": findings.collect::<Vec<_>>(),
             "story": story.proof,
             "faults": story.faults,

@@ -24,8 +24,8 @@ pub struct Story {
     pub sentence: String,
     /// The rest of the finding.
     pub details: Vec<String>,
-    /// The number of the violated invariant, and what it promises.
-    pub invariant: Option<(u8, String)>,
+    /// The violated invariant: its name, and what it promises if that is known.
+    pub invariant: Option<String>,
     /// The lines that prove the violation.
     pub proof: Vec<String>,
     /// Further findings.

@@ -4,17 +4,17 @@
 
 use std::collections::BTreeSet;
 
+use crate::history::Evidence;
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::protocol::{Note, Noted};
 use crate::oracle::steps::require;
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// From its first datagram on, a process tells others the ring in its directory.
-const TOLD: Check = Check::safety(10, "ring-told");
+const TOLD: Check = Check::safety(Invariant::Agreement, "ring-told");
 /// A node builds the first ring only after all founders have responded, or after a second, and
 /// not if it has just heard of a later one.
-const LISTENS: Check = Check::safety(10, "listen-before-founding");
+const LISTENS: Check = Check::safety(Invariant::Agreement, "listen-before-founding");
 
 /// That second, by the fastest clock.
 const LISTENS_NS: u64 = 900_000_000;
@@ -22,7 +22,7 @@ const LISTENS_NS: u64 = 900_000_000;
 const AWAITED_INTERVALS: u64 = 2;
 
 /// Checks the `notes` of one node.
-pub(crate) fn check(evidence: &Observed, notes: &[&Note], found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, notes: &[&Note], found: &mut Ledger) {
     let (Some(layout), Some(members)) = (&evidence.network.layout, &evidence.membership) else {
         return;
     };

@@ -12,30 +12,30 @@
 
 use std::collections::BTreeSet;
 
+use crate::history::Evidence;
 use crate::history::{Effect, Target};
 use crate::machine::{Machine, NodeNo};
-use crate::observed::Observed;
 use crate::observed::policies::{Request, What};
 use crate::oracle::knowledge::disaster;
 use crate::oracle::story::seconds;
-use crate::oracle::{Check, Ledger, Violation};
+use crate::oracle::{Check, Invariant, Ledger, Violation};
 use crate::plan::extras::Conflicts;
 
 /// After healing, all nodes name one policy for a bucket, and it takes a write.
 ///
 /// One more bucket can be created then.
-const SETTLED: Check = Check::liveness(10, "policy-settled");
+const SETTLED: Check = Check::liveness(Invariant::Agreement, "policy-settled");
 /// The response to each creation of a bucket agrees with the bucket's final policy.
-const ONE_POLICY: Check = Check::safety(10, "one-policy");
+const ONE_POLICY: Check = Check::safety(Invariant::Agreement, "one-policy");
 /// A request that races the creation of its bucket follows the final policy.
 ///
 /// It has an ETag exactly if that is linearizable, and no read misses an acked write there. A
 /// bucket with an acked write from before its creation keeps siblings.
-const RACE: Check = Check::safety(14, "policy-race");
+const RACE: Check = Check::safety(Invariant::Linearizability, "policy-race");
 /// A write that was acked under an outdated policy ends up readable or quarantined.
-const KEPT: Check = Check::safety(14, "policy-kept");
+const KEPT: Check = Check::safety(Invariant::Linearizability, "policy-kept");
 
-pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     for (bucket, settled) in &evidence.policies.finals {
         let requests = evidence.policies.requests.iter().filter(|one| one.bucket == *bucket);
         let requests: Vec<&Request> = requests.collect();
@@ -43,9 +43,7 @@ pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
         let report = |found: &mut Ledger, check: Check, text: String| {
             let explanation = format!("bucket {bucket} of the plan's creations: {text}.");
             let story = requests.iter().map(|one| told(one)).collect();
-            let point = check.point;
-            found
-                .report(check, Violation { point, key: None, ops: Vec::new(), explanation, story });
+            found.report(Violation { story, ..Violation::new(check, explanation) });
         };
         found.count(SETTLED, evidence.policies.hurried.contains(bucket).then_some("short-timeout"));
         let policy = match settled {
@@ -100,7 +98,7 @@ fn verdict(request: &Request, policy: Conflicts, all: &[&Request]) -> Option<(Ch
 }
 
 /// True if a fault after the start of `write` may have taken its copies.
-fn may_be_lost(evidence: &Observed, write: &Request) -> bool {
+fn may_be_lost(evidence: &Evidence, write: &Request) -> bool {
     let takes_data = |what| {
         matches!(what, Effect::Damaged | Effect::RolledBack | Effect::SilentLoss)
             || matches!(what, Effect::Down | Effect::PowerLoss)
@@ -112,7 +110,7 @@ fn may_be_lost(evidence: &Observed, write: &Request) -> bool {
 
 /// True if lost data can explain that `request` did not follow the final `policy`.
 fn has_lost_copies(
-    evidence: &Observed,
+    evidence: &Evidence,
     request: &Request,
     policy: Conflicts,
     all: &[&Request],
@@ -129,7 +127,7 @@ fn has_lost_copies(
     nodes_that_lost_data(evidence, until_ns) as u64 >= copies
 }
 
-fn nodes_that_lost_data(evidence: &Observed, until_ns: u64) -> usize {
+fn nodes_that_lost_data(evidence: &Evidence, until_ns: u64) -> usize {
     let losses = evidence.disturbances.iter().filter_map(|d| {
         let Target::Machine(Machine::Node(node)) = d.fault.at else { return None };
         let removal = evidence.rings.removed.iter().find(|one| one.node == node);
@@ -160,7 +158,7 @@ mod tests {
     fn only_a_later_loss_exempts_a_dropped_write_of_an_outdated_policy() {
         for (is_kept, lost_ns, passes) in [(true, 9, true), (false, 9, false), (false, 10, true)] {
             let (node, what) = (NodeNo(1), Written { key: 1, has_etag: false, acks: 1 });
-            let mut evidence = Observed::default();
+            let mut evidence = Evidence::default();
             evidence.policies.requests =
                 vec![Request { bucket: 1, node, what, start_ns: 10, end_ns: 11 }];
             evidence.policies.finals = vec![(1, Ok(Linearizable))];
@@ -199,7 +197,7 @@ mod tests {
             let requests = vec![request(Created(policy), 10), request(what, at_ns)];
             let finals = vec![(1, Ok(policy))];
             let policies = Policies { requests, finals, ..Policies::default() };
-            let mut evidence = Observed { policies, ..Observed::default() };
+            let mut evidence = Evidence { policies, ..Evidence::default() };
             let fault = Effect::RolledBack.on(node);
             evidence.disturbances =
                 vec![crate::history::Disturbance { fault, start_ns: 0, end_ns: lost_ns }];
@@ -237,9 +235,9 @@ mod tests {
             };
             let (requests, finals) =
                 ((0..).zip(history).map(request).collect(), vec![(1, Ok(policy))]);
-            let evidence = Observed {
+            let evidence = Evidence {
                 policies: Policies { requests, finals, ..Policies::default() },
-                ..Observed::default()
+                ..Evidence::default()
             };
             let mut found = Ledger::default();
             check(&evidence, &mut found);

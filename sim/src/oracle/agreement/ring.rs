@@ -12,34 +12,34 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::history::Evidence;
 use crate::history::{Did, Step, Vote};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::protocol::Noted;
 use crate::oracle::knowledge::disaster;
 use crate::oracle::steps::placement::{newest, ring_of};
 use crate::oracle::steps::{SECOND, faults, first_of, report, require};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// A replica is given away only to a node with an equal copy.
-const COPIED: Check = Check::safety(10, "copy-before-hand-over");
+const COPIED: Check = Check::safety(Invariant::Agreement, "copy-before-hand-over");
 /// A majority has voted for each ring that is decided, or half of the voters if the other half
 /// have said that they lost their promises.
-const MAJORITY: Check = Check::safety(10, "majority-decides");
+const MAJORITY: Check = Check::safety(Invariant::Agreement, "majority-decides");
 /// A request that misses a replica does not ask the same node four times in a row.
-const HOLDER_FOUND: Check = Check::liveness(7, "holder-found");
+const HOLDER_FOUND: Check = Check::liveness(Invariant::Availability, "holder-found");
 
 /// So often in a row one request may hear from one node that it does not hold the replica.
 const IN_VAIN_MAX: usize = 3;
 
-pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     moved_early(evidence, found);
     decided_early(evidence, found);
     not_found(evidence, found);
 }
 
 /// Applies rule 1.
-fn moved_early(evidence: &Observed, found: &mut Ledger) {
+fn moved_early(evidence: &Evidence, found: &mut Ledger) {
     let mut wanted: BTreeSet<(u64, u64)> = BTreeSet::new();
     for step in &evidence.steps {
         if let Did::WantReplica { partition, root } = step.what {
@@ -52,7 +52,7 @@ fn moved_early(evidence: &Observed, found: &mut Ledger) {
 }
 
 /// Applies rule 2.
-fn decided_early(evidence: &Observed, found: &mut Ledger) {
+fn decided_early(evidence: &Evidence, found: &mut Ledger) {
     let mut accepted: BTreeMap<u64, BTreeSet<NodeNo>> = BTreeMap::new();
     let mut lost: BTreeMap<u64, BTreeSet<NodeNo>> = BTreeMap::new();
     for step in &evidence.steps {
@@ -71,7 +71,7 @@ fn decided_early(evidence: &Observed, found: &mut Ledger) {
 }
 
 /// Applies rule 3.
-fn not_found(evidence: &Observed, found: &mut Ledger) {
+fn not_found(evidence: &Evidence, found: &mut Ledger) {
     let mut partitions = BTreeMap::new();
     for note in &evidence.protocol.notes {
         if let Noted::Missed { question, partition } = note.what {
@@ -105,7 +105,7 @@ fn not_found(evidence: &Observed, found: &mut Ledger) {
 }
 
 /// True if some replica of `partition` did not have one holder throughout this time.
-fn is_vacant(evidence: &Observed, partition: u64, (from_ns, to_ns): (u64, u64)) -> bool {
+fn is_vacant(evidence: &Evidence, partition: u64, (from_ns, to_ns): (u64, u64)) -> bool {
     let rings = &evidence.rings;
     let removed = evidence.removed_unawares(from_ns, to_ns);
     let mut replicas: BTreeMap<u64, bool> = BTreeMap::new();

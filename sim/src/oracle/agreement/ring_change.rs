@@ -9,16 +9,16 @@
 
 use std::collections::BTreeSet;
 
-use crate::observed::Observed;
+use crate::history::Evidence;
 use crate::observed::operator::{Operator, Placement};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// The final ring has the storage nodes, weights and zones that operators asked for.
-const RING_CHANGE: Check = Check::safety(10, "ring-change");
+const RING_CHANGE: Check = Check::safety(Invariant::Agreement, "ring-change");
 /// The plan of `--lost` counts each partition that loses all its replicas.
-const CLAIMED_LOSS: Check = Check::safety(10, "claimed-loss");
+const CLAIMED_LOSS: Check = Check::safety(Invariant::Agreement, "claimed-loss");
 
-pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     let Operator { wanted_ring, final_ring, final_voters, .. } = &evidence.operator;
     if final_ring.is_empty() {
         return;
@@ -43,7 +43,7 @@ pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
     found.report_words(RING_CHANGE, explanation);
 }
 
-pub(crate) fn check_loss(evidence: &Observed, found: &mut Ledger) {
+pub(crate) fn check_loss(evidence: &Evidence, found: &mut Ledger) {
     let Operator { lost, loss_claimed, .. } = &evidence.operator;
     let first = evidence
         .rings

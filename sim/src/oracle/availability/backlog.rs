@@ -6,22 +6,22 @@
 //! Exemption `suspended`: The hint has waited for less than 8 s by the clock of its holder, or of
 //! the asked node, since that machine was suspended. A pause does not stop the clock.
 
+use crate::history::Evidence;
 use crate::history::KeyInfo;
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::operator::{HintWait, Inspection};
 use crate::oracle::story::seconds;
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// The status does not say that all is well while a hint has waited for 8 s.
-const STATUS: Check = Check::safety(7, "status-backlog");
+const STATUS: Check = Check::safety(Invariant::Availability, "status-backlog");
 /// `may-stop` does not count a replica for which the asked node has kept a hint for 8 s.
-const MAY_STOP: Check = Check::safety(7, "may-stop-backlog");
+const MAY_STOP: Check = Check::safety(Invariant::Availability, "may-stop-backlog");
 
 /// The documented 5 s by a slow clock, and the 2 s for which a node keeps a status.
 const WAITED_NS: u64 = 8_000_000_000;
 
-pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     if !evidence.rings.seen.is_empty() {
         return;
     }
@@ -49,7 +49,7 @@ pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
     }
 }
 
-fn forbids_yes(evidence: &Observed, inspection: &Inspection, wait: &HintWait) -> bool {
+fn forbids_yes(evidence: &Evidence, inspection: &Inspection, wait: &HintWait) -> bool {
     let Inspection { asked, stopping, start_ns, end_ns, .. } = *inspection;
     wait.from_ns + WAITED_NS <= start_ns
         && end_ns < wait.to_ns
@@ -57,7 +57,7 @@ fn forbids_yes(evidence: &Observed, inspection: &Inspection, wait: &HintWait) ->
 }
 
 /// The wait before the request, less the suspends of the two nodes.
-fn noticed_ns(evidence: &Observed, inspection: &Inspection, wait: &HintWait) -> u64 {
+fn noticed_ns(evidence: &Evidence, inspection: &Inspection, wait: &HintWait) -> u64 {
     let mut noticed_ns = inspection.start_ns - wait.from_ns;
     for suspend in &evidence.operator.suspends {
         if suspend.node == wait.holder || suspend.node == inspection.asked {
@@ -70,7 +70,7 @@ fn noticed_ns(evidence: &Observed, inspection: &Inspection, wait: &HintWait) -> 
 }
 
 /// True if a key of `stopping` would have too few replicas without `lagging`.
-fn is_needed(evidence: &Observed, lagging: NodeNo, stopping: NodeNo) -> bool {
+fn is_needed(evidence: &Evidence, lagging: NodeNo, stopping: NodeNo) -> bool {
     let is_short = |key: &KeyInfo| {
         let near: Vec<NodeNo> =
             key.homes.iter().copied().filter(|home| evidence.are_near(*home, stopping)).collect();
@@ -99,7 +99,7 @@ mod tests {
             (asked, 0, stored_ns + 100, false),
             (holder, start_ns - 100, 2 * WAITED_NS, false),
         ] {
-            let (mut evidence, mut found) = (Observed::default(), Ledger::default());
+            let (mut evidence, mut found) = (Evidence::default(), Ledger::default());
             let seen = &mut evidence.operator;
             seen.waits.push(HintWait { holder, owner, from_ns: stored_ns, to_ns: u64::MAX });
             seen.suspends.push(Suspend { node, from_ns, to_ns });
@@ -116,7 +116,7 @@ mod tests {
         let (holder, owner, to_ns) = (NodeNo(1), NodeNo(2), 2 * WAITED_NS);
         for (at_ns, violations) in [(WAITED_NS - 1, 0), (WAITED_NS, 1), (to_ns - 1, 1), (to_ns, 0)]
         {
-            let (mut evidence, mut found) = (Observed::default(), Ledger::default());
+            let (mut evidence, mut found) = (Evidence::default(), Ledger::default());
             evidence.operator.waits.push(HintWait { holder, owner, from_ns: 0, to_ns });
             for is_yes in [true, false] {
                 let (asked, start_ns, end_ns) = (holder, at_ns, at_ns);

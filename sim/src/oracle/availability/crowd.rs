@@ -4,19 +4,19 @@
 //! **Violation:** a request fails, a watch ends before the write or late after it, or a write takes
 //! more than a few syncs. The cluster is healed, so there are no exemptions.
 
-use crate::observed::Observed;
+use crate::history::Evidence;
 use crate::observed::crowd::Request;
 use crate::oracle::story::seconds;
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// Up to 128 clients that write or watch one key at once are all served in time.
 ///
 /// A write takes 20 slow syncs at most, plus a replica's share of those that `rare_small_batch`
 /// adds. A watch ends within 250 ms after the write, and each waiter for a lock gets as long. Links
 /// add their delays.
-const CROWD: Check = Check::liveness(7, "crowd");
+const CROWD: Check = Check::liveness(Invariant::Availability, "crowd");
 
-pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     found.count_many(CROWD, None, evidence.crowd.len() as u64);
     let is_wrong = |one: &&Request| {
         !one.wanted.contains(&one.status)

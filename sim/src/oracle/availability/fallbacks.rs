@@ -8,19 +8,19 @@
 //! Fallbacks are tried in turn.
 
 use super::super::story::{Story, seconds};
+use crate::history::Evidence;
 use crate::history::Written;
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::protocol::Noted;
 use crate::oracle::eventual_consistency::writes::ops;
 use crate::oracle::steps::placement::{Peers, Placement, datacenter};
 use crate::oracle::steps::{SECOND, Times, delay_ns, ends_before, first_of, is_impaired};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// Soon after a write, each other home replica has a copy, or some node has a hint for it.
 ///
 /// The bound is 1 s plus 20 link delays. A remote datacenter gets 2 s.
-const COPY_OR_HINT: Check = Check::liveness(7, "copy-or-hint");
+const COPY_OR_HINT: Check = Check::liveness(Invariant::Availability, "copy-or-hint");
 
 /// The bound for a local replica, without link delays.
 const LOCAL_NS: u64 = SECOND;
@@ -31,7 +31,7 @@ const CROSSINGS: u64 = 20;
 /// For this long after a fault, a coordinator may still use a dead connection to a fallback.
 const DEAD_CONNECTION_NS: u64 = 4 * SECOND;
 
-pub(crate) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Ledger) {
     let stored = Stored::new(evidence);
     for write in &evidence.writes {
         let of = |node| datacenter(evidence, node);
@@ -61,15 +61,19 @@ pub(crate) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
                 seconds(write.at_ns),
                 seconds(until_ns)
             );
-            let violation = story.violation(7, write.key, ops(evidence, write), explanation);
-            found.report(COPY_OR_HINT, violation);
+            found.report(story.violation(
+                COPY_OR_HINT,
+                write.key,
+                ops(evidence, write),
+                explanation,
+            ));
         }
     }
 }
 
 /// `asked`: the nodes that may be asked as fallbacks, unless they are home replicas.
 fn exemption(
-    evidence: &Observed,
+    evidence: &Evidence,
     write: &Written,
     placement: &Placement,
     asked: &[NodeNo],
@@ -97,14 +101,14 @@ fn exemption(
 
 /// When nodes stored copies and hints, by token.
 struct Stored<'a> {
-    evidence: &'a Observed,
+    evidence: &'a Evidence,
     copies: Times<(u64, NodeNo)>,
     in_datacenter: Times<(u64, Option<u32>)>,
     hints: Times<(u64, Option<NodeNo>)>,
 }
 
 impl<'a> Stored<'a> {
-    fn new(evidence: &'a Observed) -> Self {
+    fn new(evidence: &'a Evidence) -> Self {
         let protocol = &evidence.protocol;
         let kept = evidence.kept.iter().flatten();
         let in_datacenter =

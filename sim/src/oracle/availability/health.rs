@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::history::Evidence;
 use crate::history::{Disturbance, Effect, Operation, Target};
 use crate::machine::{Machine, NodeNo};
-use crate::observed::Observed;
 use crate::observed::network::Incident;
 
 const SECOND: u64 = 1_000_000_000;
@@ -39,7 +39,7 @@ const RECONNECT: u64 = 12;
 
 /// The faults of a run, by where they were.
 pub(in crate::oracle) struct Faults<'a> {
-    evidence: &'a Observed,
+    evidence: &'a Evidence,
     /// Those of a link are under its two ends, the lesser first. Those of a machine are under that
     /// machine twice.
     by_place: BTreeMap<(Machine, Machine), Vec<&'a Disturbance>>,
@@ -49,13 +49,13 @@ pub(in crate::oracle) struct Faults<'a> {
 #[derive(Clone, Copy)]
 pub(in crate::oracle) struct Health<'a> {
     faults: &'a Faults<'a>,
-    pub(in crate::oracle) evidence: &'a Observed,
+    pub(in crate::oracle) evidence: &'a Evidence,
     from_ns: u64,
     to_ns: u64,
 }
 
 impl<'a> Faults<'a> {
-    pub(in crate::oracle) fn new(evidence: &'a Observed) -> Self {
+    pub(in crate::oracle) fn new(evidence: &'a Evidence) -> Self {
         let mut by_place: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for disturbance in &evidence.disturbances {
             let place = match disturbance.fault.at {

@@ -3,25 +3,25 @@
 //! The requests during a stop have [deadlines](super), as in any incident.
 
 use super::health::Faults;
+use crate::history::Evidence;
 use crate::history::{Disturbance, Effect, KeyInfo};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::operator::MayStop;
 use crate::oracle::story::seconds;
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// `may-stop` says no if another replica is down and too few would be left.
-const MAY_STOP: Check = Check::liveness(7, "may-stop");
+const MAY_STOP: Check = Check::liveness(Invariant::Availability, "may-stop");
 /// After 10 calm seconds, `may-stop` says yes if the default quorums can spare a replica.
-const REFUSAL: Check = Check::liveness(7, "may-stop-refusal");
+const REFUSAL: Check = Check::liveness(Invariant::Availability, "may-stop-refusal");
 /// `may-stop` says no if another replica's log is stalled and too few would take writes.
-const FULL_DISK: Check = Check::liveness(7, "may-stop-full-disk");
+const FULL_DISK: Check = Check::liveness(Invariant::Availability, "may-stop-full-disk");
 /// `may-stop` says no for one of the only two replicas of a register.
-const MAJORITY: Check = Check::liveness(7, "may-stop-majority");
+const MAJORITY: Check = Check::liveness(Invariant::Availability, "may-stop-majority");
 
 /// How long after a fault nodes may still reconnect and verify their data.
 const RECOVERY_NS: u64 = 10_000_000_000;
-pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     for stop in &evidence.operator.may_stops {
         // A case is a reason for which the response must be `yes`, or must not.
         let mut judge = |check: Check, yes: bool, reason: Option<String>| {
@@ -58,7 +58,7 @@ pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
 
 /// A key that `stop` would leave with too few replicas, since another one `fails`.
 fn short_key<'a>(
-    evidence: &'a Observed,
+    evidence: &'a Evidence,
     stop: &MayStop,
     fails: impl Fn(NodeNo) -> bool,
 ) -> Option<&'a str> {
@@ -83,11 +83,11 @@ fn short_key<'a>(
 }
 
 /// True if `node` cannot have responded during the request.
-fn is_down(evidence: &Observed, stop: &MayStop, node: NodeNo) -> bool {
+fn is_down(evidence: &Evidence, stop: &MayStop, node: NodeNo) -> bool {
     Faults::new(evidence).between(stop.start_ns, stop.end_ns).is_cut_off(stop.asked, node)
 }
 
-fn is_stalled(evidence: &Observed, stop: &MayStop, node: NodeNo) -> bool {
+fn is_stalled(evidence: &Evidence, stop: &MayStop, node: NodeNo) -> bool {
     let last = evidence
         .operator
         .stalls
@@ -101,8 +101,8 @@ fn is_stalled(evidence: &Observed, stop: &MayStop, node: NodeNo) -> bool {
 }
 
 /// True if quorums can do without a replica, and nothing has been wrong or changed for a while.
-fn can_spare(evidence: &Observed, stop: &MayStop) -> bool {
-    let Observed { operator, registers, .. } = evidence;
+fn can_spare(evidence: &Evidence, stop: &MayStop) -> bool {
+    let Evidence { operator, registers, .. } = evidence;
     let (from_ns, rings) = (stop.start_ns.saturating_sub(RECOVERY_NS), &evidence.rings);
     let is_recent = |at_ns| !rings.seen.is_empty() && (from_ns..=stop.end_ns).contains(at_ns);
     operator.default_need < operator.replicas

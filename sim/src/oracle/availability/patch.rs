@@ -11,19 +11,19 @@
 
 use std::collections::BTreeSet;
 
+use crate::history::Evidence;
 use crate::history::{Operation, Outcome};
-use crate::observed::Observed;
 use crate::oracle::knowledge::bits::Bits;
 use crate::oracle::knowledge::meeting::Replies;
 use crate::oracle::knowledge::{Item, KeyView};
 use crate::oracle::story::{Story, answer, request};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// A PATCH gets 404 or 409 only if a quorum read may have shown no value, or a conflict.
-const PATCH_REFUSAL: Check = Check::safety(7, "patch-refusal");
+const PATCH_REFUSAL: Check = Check::safety(Invariant::Availability, "patch-refusal");
 
 pub(crate) fn check(
-    evidence: &Observed,
+    evidence: &Evidence,
     view: &KeyView<'_>,
     story: &Story<'_>,
     found: &mut Ledger,
@@ -49,7 +49,7 @@ pub(crate) fn check(
         };
         let told = format!("{} ({}): {}, although {why}.", op.id, request(op), answer(&op.outcome));
         let ops = [op.id].into_iter().chain(write.map(|at| view.attempts[*at].op.id)).collect();
-        found.report(PATCH_REFUSAL, story.violation(7, view.key, ops, told));
+        found.report(story.violation(PATCH_REFUSAL, view.key, ops, told));
     }
 }
 

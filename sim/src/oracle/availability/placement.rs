@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::history::Evidence;
 use crate::history::{Operation, Ring, RingTaken};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::plan::Level;
 
 /// The longest time for which reachable nodes use a ring after another node has the next one.
@@ -38,7 +38,7 @@ pub(in crate::oracle) struct Site {
 }
 
 impl Placement {
-    pub(in crate::oracle) fn of(evidence: &Observed, op: &Operation) -> Self {
+    pub(in crate::oracle) fn of(evidence: &Evidence, op: &Operation) -> Self {
         let rings = rings_met(evidence, op);
         let is_changing = rings.len() > 1 || rings.iter().any(|ring| !ring.is_closed);
         let key = op.key.0 as usize;
@@ -74,7 +74,7 @@ impl Placement {
     }
 
     /// The datacenters whose replicas may count for `op`.
-    pub(in crate::oracle) fn needed(&self, evidence: &Observed, op: &Operation) -> Vec<&Site> {
+    pub(in crate::oracle) fn needed(&self, evidence: &Evidence, op: &Operation) -> Vec<&Site> {
         if op.asked.each.is_some() || evidence.is_global(op) {
             return self.sites.iter().collect();
         }
@@ -102,7 +102,7 @@ impl Site {
 
 /// The numbers of replies that `op` may have needed from `site`, each with its replication factor.
 pub(in crate::oracle) fn quorums(
-    evidence: &Observed,
+    evidence: &Evidence,
     op: &Operation,
     site: &Site,
 ) -> Vec<(usize, usize)> {
@@ -128,12 +128,12 @@ pub(super) fn counts(levels: &[Level], site: &Site) -> Vec<(usize, usize)> {
     site.factors.range(1..).copied().flat_map(of).collect()
 }
 
-pub(super) fn datacenter(evidence: &Observed, node: NodeNo) -> u32 {
+pub(super) fn datacenter(evidence: &Evidence, node: NodeNo) -> u32 {
     evidence.datacenters.get(node.index()).copied().unwrap_or(1)
 }
 
 fn add_ring<'a>(
-    evidence: &Observed,
+    evidence: &Evidence,
     sites: &mut BTreeMap<u32, Site>,
     replicas: impl Iterator<Item = &'a [NodeNo]>,
     owners: &[NodeNo],
@@ -159,7 +159,7 @@ fn add_ring<'a>(
 
 /// The rings from the last closed one that the contacted node had in good time, up to the newest
 /// that any node had. The harness may miss a short-lived ring; the next one then stands for it.
-fn rings_met<'a>(evidence: &'a Observed, op: &Operation) -> &'a [Ring] {
+fn rings_met<'a>(evidence: &'a Evidence, op: &Operation) -> &'a [Ring] {
     let newest = |is_such: &dyn Fn(&&RingTaken) -> bool| {
         evidence.rings.taken.iter().filter(is_such).map(|taken| taken.number).max().unwrap_or(0)
     };

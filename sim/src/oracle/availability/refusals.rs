@@ -9,25 +9,25 @@
 //! [`siblings`](crate::oracle::eventual_consistency::siblings), 408 (a slow body) and 429 (a full
 //! node) [`availability`](super). [`patch`](super::patch) checks a PATCH's 404 and 409.
 
+use crate::history::Evidence;
 use crate::history::{Flaw, Operation, Outcome};
-use crate::observed::Observed;
 use crate::oracle::story::{Story, answer, request};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// A valid request gets no 4xx, except 409 for a write and 404 for a PATCH.
-const VALID: Check = Check::safety(7, "valid-request");
+const VALID: Check = Check::safety(Invariant::Availability, "valid-request");
 /// If an invalid request gets a 4xx, that is the documented one.
-const STATUS: Check = Check::safety(7, "refusal-status");
+const STATUS: Check = Check::safety(Invariant::Availability, "refusal-status");
 /// An invalid request is never served.
-const INVALID: Check = Check::safety(12, "invalid-request");
+const INVALID: Check = Check::safety(Invariant::Bounds, "invalid-request");
 
-pub(crate) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Ledger) {
     for op in &evidence.history.ops {
         let mut judge = |check: Check, wrong: Option<String>| {
             found.count(check, None);
             if let Some(why) = wrong {
                 let told = format!("{} ({}): {}, {why}.", op.id, request(op), answer(&op.outcome));
-                found.report(check, story.violation(check.point, op.key, vec![op.id], told));
+                found.report(story.violation(check, op.key, vec![op.id], told));
             }
         };
         let Some(due) = op.asked.flaw.map(status_of) else {

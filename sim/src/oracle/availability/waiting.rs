@@ -9,22 +9,22 @@
 //! **Violation:** the read ends later than [`WAKE_NS`] and its own deadline after the ack, be it
 //! with the write or with "nothing new".
 
+use crate::history::Evidence;
 use crate::history::{Operation, Outcome};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::network::Incident;
 use crate::oracle::knowledge::{Attempt, Item, KeyView, Known};
 use crate::oracle::story::{Story, seconds};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// A write wakes a watch within 500 ms of its ack, plus two deadlines, while no node fails.
-const WAITING_READ: Check = Check::liveness(7, "waiting-read");
+const WAITING_READ: Check = Check::liveness(Invariant::Availability, "waiting-read");
 
 /// The time in which a write wakes a request, without the links.
 const WAKE_NS: u64 = 500_000_000;
 
 pub(crate) fn check(
-    evidence: &Observed,
+    evidence: &Evidence,
     view: &KeyView<'_>,
     ops: &[&Operation],
     story: &Story<'_>,
@@ -63,13 +63,13 @@ pub(crate) fn check(
                 seconds(write.end_ns),
             );
             let ops = vec![read.id, write.id];
-            found.report(WAITING_READ, story.violation(7, view.key, ops, explanation));
+            found.report(story.violation(WAITING_READ, view.key, ops, explanation));
         }
     }
 }
 
 /// When `read` must have ended because of `write`.
-fn due_ns(evidence: &Observed, write: &Attempt<'_>, read: &Operation) -> Option<u64> {
+fn due_ns(evidence: &Evidence, write: &Attempt<'_>, read: &Operation) -> Option<u64> {
     let from_ns = write.op.start_ns.min(read.start_ns);
     let is_since = |at_ns: &u64| (from_ns..=read.end_ns).contains(at_ns);
     let is_collected = evidence.collected.iter().any(|(key, at)| *key == read.key && is_since(at));

@@ -19,23 +19,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::story::seconds;
+use crate::history::Evidence;
 use crate::history::{Did, Effect, Step, Vote};
-use crate::observed::Observed;
 use crate::observed::protocol::{Note, Noted};
 use crate::observed::witness::Fact;
 use crate::oracle::steps::{Process, report, require};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// With `sync: always`, and for a delivered hint, a node syncs before it acks.
-const ACK: Check = Check::safety(11, "sync-before-ack");
+const ACK: Check = Check::safety(Invariant::Durability, "sync-before-ack");
 /// With `sync: interval`, an idle log begins to write within 10 ms of an ack.
-const INTERVAL: Check = Check::liveness(11, "sync-interval");
+const INTERVAL: Check = Check::liveness(Invariant::Durability, "sync-interval");
 /// The directory of a new log segment is synced before a batch goes there.
-const SEGMENT: Check = Check::safety(11, "sync-new-segment");
+const SEGMENT: Check = Check::safety(Invariant::Durability, "sync-new-segment");
 /// A node syncs before it votes for a ring.
-const VOTE: Check = Check::safety(10, "sync-before-vote");
+const VOTE: Check = Check::safety(Invariant::Agreement, "sync-before-vote");
 /// A node syncs its ring file before it gives a replica away.
-const HAND_OVER: Check = Check::safety(10, "sync-before-hand-over");
+const HAND_OVER: Check = Check::safety(Invariant::Agreement, "sync-before-hand-over");
 
 /// The exemption for a batch that was durable before the start, or died with the process.
 const UNSEEN: &str = "batch-unseen";
@@ -48,7 +48,7 @@ struct Batch {
     free_ns: u64,
 }
 
-pub(crate) fn check(evidence: &Observed, process: &Process<'_>, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, process: &Process<'_>, found: &mut Ledger) {
     let batches = batches(process);
     let mut writing = 0;
     let mut synced = 0;
@@ -109,7 +109,7 @@ fn batches(process: &Process<'_>) -> BTreeMap<u64, Batch> {
 }
 
 /// Applies rule 3.
-fn late(evidence: &Observed, ack: &Step, batch: Option<&Batch>, found: &mut Ledger) {
+fn late(evidence: &Evidence, ack: &Step, batch: Option<&Batch>, found: &mut Ledger) {
     let Some(batch) = batch else {
         found.count(INTERVAL, Some(UNSEEN));
         return;

@@ -11,14 +11,15 @@ use std::collections::BTreeMap;
 use crate::machine::NodeNo;
 use crate::observed::engines::Step;
 use crate::oracle::steps::{Moment, report, require};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// At a step such as an ack, a power loss would keep each file that the node relies on.
-const DURABLE: Check = Check::safety(11, "durable-before-trusted");
+const DURABLE: Check = Check::safety(Invariant::Durability, "durable-before-trusted");
 /// The state with which a node votes on a register is in a durable batch of its log.
-pub(crate) const VOTE: Check = Check::safety(14, "sync-before-register-vote");
+pub(crate) const VOTE: Check =
+    Check::safety(Invariant::Linearizability, "sync-before-register-vote");
 /// A copy that its sender removes next is in a durable batch of the log when a node acks it.
-pub(crate) const HAND_OFF: Check = Check::safety(1, "sync-before-hand-off-ack");
+pub(crate) const HAND_OFF: Check = Check::safety(Invariant::LostWrite, "sync-before-hand-off-ack");
 
 /// Checks the objects for which a node has vouched.
 pub(crate) fn check_objects(node: NodeNo, steps: &[(u64, Step)], found: &mut Ledger) {

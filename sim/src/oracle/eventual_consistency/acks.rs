@@ -15,10 +15,10 @@ use crate::history::{Kept, Operation, Outcome};
 use crate::machine::NodeNo;
 use crate::oracle::knowledge::KeyView;
 use crate::oracle::story::Story;
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// If a response counts k acks, k nodes have stored the key.
-const ACKS_ARE_STORED: Check = Check::safety(6, "acks-are-stored");
+const ACKS_ARE_STORED: Check = Check::safety(Invariant::StaleRead, "acks-are-stored");
 
 pub(crate) fn check(view: &KeyView<'_>, story: &Story<'_>, found: &mut Ledger) {
     let writes = view.attempts.iter().map(|attempt| attempt.op);
@@ -27,7 +27,7 @@ pub(crate) fn check(view: &KeyView<'_>, story: &Story<'_>, found: &mut Ledger) {
         found.count(ACKS_ARE_STORED, None);
         if let Some(problem) = too_few(op, kept) {
             let explanation = format!("the ack of {} can't be true: {problem}.", op.id);
-            found.report(ACKS_ARE_STORED, story.violation(6, view.key, vec![op.id], explanation));
+            found.report(story.violation(ACKS_ARE_STORED, view.key, vec![op.id], explanation));
         }
     }
 }

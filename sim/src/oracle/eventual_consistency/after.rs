@@ -9,18 +9,18 @@
 //! Exemption `never-acked`: The context covers a write without an ack, and a node has crashed or
 //! lost data since. A read can show a write before its sync.
 
-use crate::observed::Observed;
+use crate::history::Evidence;
 use crate::oracle::knowledge::KeyView;
 use crate::oracle::knowledge::disaster;
 use crate::oracle::knowledge::old_ring::have_other_rings;
 use crate::oracle::story::Story;
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// A read with `after` shows that state or a newer one.
-const READ_AFTER: Check = Check::safety(6, "read-after");
+const READ_AFTER: Check = Check::safety(Invariant::StaleRead, "read-after");
 
 pub(crate) fn check(
-    evidence: &Observed,
+    evidence: &Evidence,
     view: &KeyView<'_>,
     story: &Story<'_>,
     found: &mut Ledger,
@@ -52,9 +52,11 @@ pub(crate) fn check(
              answer knows nothing of {missed}.",
             reading.op.id
         );
-        found.report(
+        found.report(story.violation(
             READ_AFTER,
-            story.violation(6, view.key, vec![reading.op.id, from, missed], explanation),
-        );
+            view.key,
+            vec![reading.op.id, from, missed],
+            explanation,
+        ));
     }
 }

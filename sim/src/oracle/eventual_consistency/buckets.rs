@@ -10,16 +10,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::observed::Observed;
+use crate::history::Evidence;
 use crate::observed::operator::BucketProbe;
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// After healing, the counts of `/v1/buckets` and a listing by prefix agree with a full listing.
 ///
 /// One run in four asks. None of its requests may fail three times.
-const BUCKET_COUNT: Check = Check::safety(6, "bucket-count");
+const BUCKET_COUNT: Check = Check::safety(Invariant::StaleRead, "bucket-count");
 
-pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     let Some(probe) = &evidence.operator.buckets else { return };
     found.count(BUCKET_COUNT, None);
     if probe.lacks_registers {

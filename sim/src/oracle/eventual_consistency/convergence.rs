@@ -20,24 +20,24 @@
 use starling::domain::codec::Decoder;
 use starling::domain::object::{Content, Object, Sibling};
 
+use crate::history::Evidence;
 use crate::history::{FinalState, Outcome, ReplicaCopy};
-use crate::observed::Observed;
 use crate::observed::protocol::Probe;
 use crate::oracle::story::{Story, answer};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// After healing, a key's home replicas are byte-equal, and the final read returns what they hold.
-const CONVERGENCE: Check = Check::liveness(3, "convergence");
+const CONVERGENCE: Check = Check::liveness(Invariant::Convergence, "convergence");
 /// Soon after healing, all replicas are equal and verified, and no hint is left.
 ///
 /// The bound is 30 s plus one anti-entropy period, or three periods with several datacenters.
-const IN_TIME: Check = Check::liveness(3, "healed-in-time");
+const IN_TIME: Check = Check::liveness(Invariant::Convergence, "healed-in-time");
 /// After healing, all deleted keys are collected.
-const COLLECTED: Check = Check::liveness(3, "tombstones-collected");
+const COLLECTED: Check = Check::liveness(Invariant::Convergence, "tombstones-collected");
 /// A node's Merkle trees match a scan of its data.
-const TREES: Check = Check::safety(3, "hash-trees");
+const TREES: Check = Check::safety(Invariant::Convergence, "hash-trees");
 
-pub(crate) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Ledger) {
     probes(evidence, found);
     for state in &evidence.finals {
         let Some(read) = evidence.history.ops.get(state.read.0 as usize) else { continue };
@@ -72,13 +72,13 @@ pub(crate) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
         };
         if let Some(problem) = problem {
             let explanation = format!("the home replicas have not converged: {problem}.");
-            found.report(CONVERGENCE, story.violation(3, state.key, vec![read.id], explanation));
+            found.report(story.violation(CONVERGENCE, state.key, vec![read.id], explanation));
         }
     }
 }
 
 /// Counts and reports what the harness found while it waited for the cluster to heal.
-fn probes(evidence: &Observed, found: &mut Ledger) {
+fn probes(evidence: &Evidence, found: &mut Ledger) {
     let probes = &evidence.protocol.probes;
     for probe in probes {
         let mut key = None;
@@ -120,7 +120,7 @@ fn probes(evidence: &Observed, found: &mut Ledger) {
     }
 }
 
-fn may_leave_tombstones(evidence: &Observed, state: &FinalState) -> bool {
+fn may_leave_tombstones(evidence: &Evidence, state: &FinalState) -> bool {
     evidence.rules.no_exchanges && evidence.collected.iter().any(|(key, _)| *key == state.key)
 }
 

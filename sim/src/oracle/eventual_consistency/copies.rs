@@ -11,22 +11,22 @@
 
 use std::collections::BTreeMap;
 
+use crate::history::Evidence;
 use crate::history::{Did, Health, KeyIndex, Step};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::protocol::{Note, Noted};
 use crate::oracle::steps::placement::{Peers, Placement};
 use crate::oracle::steps::{Process, Times, report, require};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// A copy counts as verified only after it was compared with each live replica.
-const COMPARED: Check = Check::safety(6, "compare-before-verify");
+const COMPARED: Check = Check::safety(Invariant::StaleRead, "compare-before-verify");
 /// A node that finds its directory outdated distrusts all its data.
-const DISTRUSTED: Check = Check::safety(6, "older-directory");
+const DISTRUSTED: Check = Check::safety(Invariant::StaleRead, "older-directory");
 /// The record of writes to an unverified copy stays until its range was compared.
-const WRITES_KEPT: Check = Check::safety(1, "writes-since-damage");
+const WRITES_KEPT: Check = Check::safety(Invariant::LostWrite, "writes-since-damage");
 
-pub(crate) fn check(evidence: &Observed, processes: &[Process<'_>], found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, processes: &[Process<'_>], found: &mut Ledger) {
     let notes = evidence.protocol.notes.iter();
     let damages = notes.filter(|note| matches!(note.what, Noted::Damaged { .. }));
     let damages = Times::new(damages.map(|note| (note.node, note.at_ns)));
@@ -55,7 +55,7 @@ pub(crate) fn check(evidence: &Observed, processes: &[Process<'_>], found: &mut 
 }
 
 fn verified(
-    evidence: &Observed,
+    evidence: &Evidence,
     (step, key): (&Step, KeyIndex),
     started_ns: u64,
     is_compared: impl Fn(&NodeNo) -> bool,
@@ -88,7 +88,7 @@ fn verified(
 }
 
 /// What the process takes `member` for.
-fn belief(evidence: &Observed, at: &Step, member: NodeNo, started_ns: u64) -> Option<Health> {
+fn belief(evidence: &Evidence, at: &Step, member: NodeNo, started_ns: u64) -> Option<Health> {
     let beliefs = evidence.membership.iter().flat_map(|membership| &membership.beliefs);
     let mut of_both = beliefs.filter(|b| (b.observer, b.subject) == (at.node, member));
     of_both.rfind(|b| (started_ns..=at.at_ns).contains(&b.at_ns)).map(|b| b.state)

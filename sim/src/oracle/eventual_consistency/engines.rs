@@ -14,15 +14,15 @@
 use std::collections::BTreeMap;
 
 use crate::history::Effect;
+use crate::history::Evidence;
 use crate::history::KeyIndex;
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::engines::{Entry, Step};
 use crate::oracle::steps::{Moment, report};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// Each storage engine returns what was last written to it.
-const MODEL: Check = Check::safety(1, "engine-model");
+const MODEL: Check = Check::safety(Invariant::LostWrite, "engine-model");
 
 /// What the engine may hold of one key.
 #[derive(Default)]
@@ -133,7 +133,7 @@ impl Model {
     }
 }
 
-pub(crate) fn check(evidence: &Observed, node: NodeNo, steps: &[(u64, Step)], found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, node: NodeNo, steps: &[(u64, Step)], found: &mut Ledger) {
     let (mut model, mut cases, mut first) = (Model::default(), BTreeMap::new(), None);
     // Damage at the end of a log looks like a torn write.
     let is_silent = |at_ns| {

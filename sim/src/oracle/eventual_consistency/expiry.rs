@@ -12,20 +12,20 @@
 //! Exemption `no-response`: A node may have taken the write or renewal after its client gave up.
 //! The TTL starts only then.
 
+use crate::history::Evidence;
 use crate::history::{OpId, Operation, Outcome};
-use crate::observed::Observed;
 use crate::oracle::knowledge::meeting::Promise;
 use crate::oracle::knowledge::{Item, KeyView};
 use crate::oracle::story::{Story, list};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// No read shows an expired value.
-const EXPIRY: Check = Check::safety(4, "expiry");
+const EXPIRY: Check = Check::safety(Invariant::Resurrection, "expiry");
 /// A watch of a value that has expired does not get `304`.
-const WATCHED_EXPIRY: Check = Check::safety(4, "watched-expiry");
+const WATCHED_EXPIRY: Check = Check::safety(Invariant::Resurrection, "watched-expiry");
 
 pub(crate) fn check(
-    evidence: &Observed,
+    evidence: &Evidence,
     view: &KeyView<'_>,
     story: &Story<'_>,
     found: &mut Ledger,
@@ -47,7 +47,7 @@ pub(crate) fn check(
                     reading.op.id,
                     list(&[item]),
                 );
-                found.report(EXPIRY, story.violation(4, view.key, ops, explanation));
+                found.report(story.violation(EXPIRY, view.key, ops, explanation));
             }
         }
     }
@@ -55,7 +55,7 @@ pub(crate) fn check(
 
 /// Checks the reads that waited with the token of a value which had expired before they began.
 pub(crate) fn check_watches(
-    evidence: &Observed,
+    evidence: &Evidence,
     view: &KeyView<'_>,
     ops: &[&Operation],
     story: &Story<'_>,
@@ -87,8 +87,12 @@ pub(crate) fn check_watches(
                 watch.id,
                 list(&[item]),
             );
-            let violation = story.violation(4, view.key, vec![watch.id, from], explanation);
-            found.report(WATCHED_EXPIRY, violation);
+            found.report(story.violation(
+                WATCHED_EXPIRY,
+                view.key,
+                vec![watch.id, from],
+                explanation,
+            ));
         }
     }
 }
@@ -96,7 +100,7 @@ pub(crate) fn check_watches(
 /// The promise that `read` does not show `item`; `None`: it is no value that has expired. `horizon`
 /// attempts began before it ended.
 fn promise(
-    evidence: &Observed,
+    evidence: &Evidence,
     view: &KeyView<'_>,
     (read, horizon): (&Operation, usize),
     item: Item,

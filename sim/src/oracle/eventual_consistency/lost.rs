@@ -12,20 +12,20 @@
 //! A write is exempt if faults may have [undone](crate::oracle::knowledge::undone) all its acks. In
 //! an LWW bucket, an earlier write may win within the injected `clock-skew`.
 
+use crate::history::Evidence;
 use crate::history::{Effect, Target};
-use crate::observed::Observed;
 use crate::oracle::Violation;
 use crate::oracle::knowledge::{Attempt, KeyView, Reading};
 use crate::oracle::story::{Story, list, seconds};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// The final read returns each acked write, or one that replaced it.
-const LOST_WRITE: Check = Check::safety(1, "lost-write");
+const LOST_WRITE: Check = Check::safety(Invariant::LostWrite, "lost-write");
 /// The final read returns each acked write after which a machine lost power, or its replacement.
-const DURABILITY: Check = Check::safety(11, "durability");
+const DURABILITY: Check = Check::safety(Invariant::Durability, "durability");
 
 pub(crate) fn check(
-    evidence: &Observed,
+    evidence: &Evidence,
     view: &KeyView<'_>,
     story: &Story<'_>,
     found: &mut Ledger,
@@ -43,21 +43,20 @@ pub(crate) fn check(
         let undone = attempt.acks.lost_for_good();
         found.count(check, undone.or_else(|| view.skew_exemption(at)));
         if undone.is_none() && !last.token.may.contains(at) {
-            found.report(check, accuse(evidence, view, attempt, last, story));
+            found.report(accuse(check, evidence, view, attempt, last, story));
         }
     }
 }
 
 fn accuse(
-    evidence: &Observed,
+    check: Check,
+    evidence: &Evidence,
     view: &KeyView<'_>,
     lost: &Attempt<'_>,
     last: &Reading<'_>,
     story: &Story<'_>,
 ) -> Violation {
-    let power = power_loss_after(evidence, lost.op.start_ns);
-    let point = if power.is_some() { 11 } else { 1 };
-    let power = match power {
+    let power = match power_loss_after(evidence, lost.op.start_ns) {
         Some((what, at)) => format!(" {what} lost its power at {}.", seconds(at)),
         None => " No machine lost its power after it began.".to_string(),
     };
@@ -82,11 +81,11 @@ fn accuse(
         last.op.id,
         list(&last.items),
     );
-    story.violation(point, view.key, ops, explanation)
+    story.violation(check, view.key, ops, explanation)
 }
 
 /// The machine and time of the first power loss after `ns`.
-fn power_loss_after(evidence: &Observed, ns: u64) -> Option<(String, u64)> {
+fn power_loss_after(evidence: &Evidence, ns: u64) -> Option<(String, u64)> {
     let later = evidence.disturbances.iter().filter(|d| d.start_ns >= ns);
     let losses = later.filter_map(|d| match d.fault.at {
         Target::Machine(machine) if d.fault.what == Effect::PowerLoss => {

@@ -9,19 +9,19 @@
 
 use std::collections::BTreeSet;
 
+use crate::history::Evidence;
 use crate::history::Outcome;
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::oracle::availability::health::Faults;
 use crate::oracle::availability::placement::{Placement, Site, quorums};
 use crate::oracle::knowledge::disaster;
 use crate::oracle::story::Story;
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// A read gets 404 without a context only if R home replicas were reachable.
-const NOT_FOUND: Check = Check::safety(6, "not-found");
+const NOT_FOUND: Check = Check::safety(Invariant::StaleRead, "not-found");
 
-pub(crate) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Ledger) {
     if evidence.hints.is_none() {
         // Without hints there are no fallbacks. Stores in the harness's own tests keep none.
         return;
@@ -59,7 +59,7 @@ pub(crate) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
                  {}, from before the request until after its answer.",
                 op.id, op.asked.need, op.node,
             );
-            found.report(NOT_FOUND, story.violation(6, op.key, vec![op.id], explanation));
+            found.report(story.violation(NOT_FOUND, op.key, vec![op.id], explanation));
         }
     }
 }

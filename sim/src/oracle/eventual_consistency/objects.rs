@@ -5,21 +5,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::observed::Observed;
+use crate::history::Evidence;
 use crate::observed::protocol::{Note, Noted};
 use crate::oracle::steps::require;
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// Each write gets a new dot.
-const UNIQUE_DOT: Check = Check::safety(1, "unique-dot");
+const UNIQUE_DOT: Check = Check::safety(Invariant::LostWrite, "unique-dot");
 /// The coordinator of a write stores it.
-const STORED: Check = Check::safety(1, "new-write-wins");
+const STORED: Check = Check::safety(Invariant::LostWrite, "new-write-wins");
 /// A node writes as a new actor after a restart, a log failure or damage.
-const ACTOR_RETIRED: Check = Check::safety(1, "new-actor-after-loss");
+const ACTOR_RETIRED: Check = Check::safety(Invariant::LostWrite, "new-actor-after-loss");
 /// Objects with different causal contexts have different digests.
-const DIGEST: Check = Check::safety(3, "distinct-digests");
+const DIGEST: Check = Check::safety(Invariant::Convergence, "distinct-digests");
 
-pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     let mut dots = BTreeSet::new();
     let mut contexts = BTreeMap::new();
     for note in &evidence.protocol.notes {

@@ -7,18 +7,18 @@
 //!
 //! **Excuses** nothing.
 
+use crate::history::Evidence;
 use crate::history::{Kind, OpId, Outcome};
-use crate::observed::Observed;
 use crate::oracle::Violation;
 use crate::oracle::knowledge::{Item, KeyView, Reading};
 use crate::oracle::story::{Story, list};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// Each value in a response was written to that key.
-const PHANTOM_VALUE: Check = Check::safety(2, "phantom-value");
+const PHANTOM_VALUE: Check = Check::safety(Invariant::PhantomValue, "phantom-value");
 
 pub(crate) fn check(
-    evidence: &Observed,
+    evidence: &Evidence,
     view: &KeyView<'_>,
     story: &Story<'_>,
     found: &mut Ledger,
@@ -31,21 +31,23 @@ pub(crate) fn check(
                  sent.",
                 reading.op.id
             );
-            found.report(
+            found.report(story.violation(
                 PHANTOM_VALUE,
-                story.violation(2, view.key, vec![reading.op.id], explanation),
-            );
+                view.key,
+                vec![reading.op.id],
+                explanation,
+            ));
         }
         for &item in &reading.items {
             if view.candidates(item, reading.horizon).is_empty() {
-                found.report(PHANTOM_VALUE, accuse(evidence, view, reading, item, story));
+                found.report(accuse(evidence, view, reading, item, story));
             }
         }
     }
 }
 
 fn accuse(
-    evidence: &Observed,
+    evidence: &Evidence,
     view: &KeyView<'_>,
     reading: &Reading<'_>,
     item: Item,
@@ -55,12 +57,12 @@ fn accuse(
     let mut ops = vec![reading.op.id];
     ops.extend(proof);
     let explanation = format!("{} showed {}, a phantom: {reason}.", reading.op.id, list(&[item]));
-    story.violation(2, view.key, ops, explanation)
+    story.violation(PHANTOM_VALUE, view.key, ops, explanation)
 }
 
 /// Where a phantom may come from, in words, and an operation that shows it.
 fn origin(
-    evidence: &Observed,
+    evidence: &Evidence,
     view: &KeyView<'_>,
     item: Item,
     story: &Story<'_>,

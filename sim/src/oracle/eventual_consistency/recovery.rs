@@ -6,16 +6,16 @@
 use std::collections::BTreeMap;
 
 use crate::history::Effect;
-use crate::observed::Observed;
+use crate::history::Evidence;
 use crate::observed::protocol::{Note, Noted};
 use crate::oracle::steps::require;
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// An old directory offers a partition to its present replicas before it removes it.
-const HANDED_OFF: Check = Check::safety(1, "hand-off-before-delete");
+const HANDED_OFF: Check = Check::safety(Invariant::LostWrite, "hand-off-before-delete");
 
 /// Checks the `notes` of one node, from all its processes.
-pub(crate) fn check(evidence: &Observed, notes: &[&Note], found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, notes: &[&Note], found: &mut Ledger) {
     // When each partition was found outdated, and whether it was handed off since.
     let mut outdated: BTreeMap<u64, (u64, bool)> = BTreeMap::new();
     for note in notes.iter().copied() {
@@ -61,7 +61,7 @@ mod tests {
             let node = NodeNo(1);
             let note = |(at_ns, what): (u64, &Noted)| Note { at_ns, node, what: *what };
             let notes: Vec<Note> = (1..).zip(steps).map(note).collect();
-            let mut evidence = Observed::default();
+            let mut evidence = Evidence::default();
             let fault = Effect::RolledBack.on(node);
             evidence.disturbances.push(Disturbance { fault, start_ns: 0, end_ns: replaced_ns });
             let mut found = Ledger::default();

@@ -18,22 +18,22 @@
 //! Exemption `unknown-expiry`: By the nodes' clocks, one possible lifetime has ended and another
 //! has not.
 
+use crate::history::Evidence;
 use crate::history::Operation;
-use crate::observed::Observed;
 use crate::oracle::knowledge::clocks::{Span, TICK_NS};
 use crate::oracle::knowledge::meeting::{Promise, Replies};
 use crate::oracle::knowledge::undone::Acks;
 use crate::oracle::knowledge::{Attempt, Item, KeyView, Reading};
 use crate::oracle::story::{Story, answer, request};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// A renewed value stays until its new lifetime ends.
-const RENEWAL: Check = Check::safety(1, "renewal");
+const RENEWAL: Check = Check::safety(Invariant::LostWrite, "renewal");
 /// A renewed value is gone once its new lifetime has ended.
-const RENEWED_EXPIRY: Check = Check::safety(4, "renewed-expiry");
+const RENEWED_EXPIRY: Check = Check::safety(Invariant::Resurrection, "renewed-expiry");
 
 pub(crate) fn check(
-    evidence: &Observed,
+    evidence: &Evidence,
     view: &KeyView<'_>,
     story: &Story<'_>,
     found: &mut Ledger,
@@ -75,13 +75,13 @@ pub(crate) fn check(
             answer(&read.outcome),
         );
         let ops = vec![read.id, known.id, write.op.id];
-        found.report(check, story.violation(check.point, view.key, ops, explanation));
+        found.report(story.violation(check, view.key, ops, explanation));
     }
 }
 
 /// The promise that `read` knows the acked renewal `op`.
 fn promise(
-    evidence: &Observed,
+    evidence: &Evidence,
     view: &KeyView<'_>,
     read: &Operation,
     op: &Operation,
@@ -97,7 +97,7 @@ fn promise(
 
 /// The bounds of the expiry of `write` at a read that knows the renewal `known`.
 fn expiry(
-    evidence: &Observed,
+    evidence: &Evidence,
     view: &KeyView<'_>,
     write: &Attempt<'_>,
     known: &Operation,
@@ -124,7 +124,7 @@ fn expiry(
 
 /// True if `renewal` renewed the last write before `reading`, and nothing can have replaced that.
 fn renews_latest(
-    evidence: &Observed,
+    evidence: &Evidence,
     view: &KeyView<'_>,
     reading: &Reading<'_>,
     renewal: &Operation,
@@ -144,7 +144,7 @@ fn renews_latest(
 }
 
 /// Whether the acked `renewal` was about the value of `write`; `None`: unknown.
-fn renews(evidence: &Observed, renewal: &Operation, write: &Attempt<'_>) -> Option<bool> {
+fn renews(evidence: &Evidence, renewal: &Operation, write: &Attempt<'_>) -> Option<bool> {
     let notes = evidence.data.renewals.as_ref()?.during(renewal, renewal.end_ns);
     let value = notes.first()?.1?;
     notes.iter().all(|note| note.1 == Some(value)).then_some(write.item == Item::Value(value))

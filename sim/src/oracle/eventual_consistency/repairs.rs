@@ -11,20 +11,20 @@
 
 use std::collections::BTreeMap;
 
+use crate::history::Evidence;
 use crate::history::{Did, Operation};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::protocol::Noted;
 use crate::oracle::steps::placement::{Placement, newest, ring_of};
 use crate::oracle::steps::{
     SECOND, Times, delay_ns, ends_before, first_of, is_impaired, report, require,
 };
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// A read repairs each stale replica that it finds, within 1.5 s plus 10 link delays.
-const READ_REPAIR: Check = Check::liveness(3, "read-repair");
+const READ_REPAIR: Check = Check::liveness(Invariant::Convergence, "read-repair");
 /// A read that is past its deadline repairs nothing.
-const FRESH_REPAIR: Check = Check::safety(4, "no-overdue-repair");
+const FRESH_REPAIR: Check = Check::safety(Invariant::Resurrection, "no-overdue-repair");
 
 /// The bound, without link delays.
 const REPAIR_NS: u64 = 3 * SECOND / 2;
@@ -33,7 +33,7 @@ const CROSSINGS: u64 = 10;
 /// The assumed duration of a read that no recorded request explains.
 const READ_NS: u64 = 8 * SECOND;
 
-pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     let protocol = &evidence.protocol;
     let copies = Times::of_copies(evidence);
     let refused = Times::new(protocol.notes.iter().filter_map(|note| {

@@ -6,25 +6,26 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::history::Effect;
+use crate::history::Evidence;
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::protocol::{Note, Noted};
 use crate::observed::witness::Fact;
 use crate::oracle::hinted_handoff::may_be_unsynced;
 use crate::oracle::steps::{report, require};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// A node responds to a read only for a replica that the ring file on its disk lets it serve.
-pub(crate) const HOLDERS: Check = Check::safety(10, "only-holders-respond");
+pub(crate) const HOLDERS: Check = Check::safety(Invariant::Agreement, "only-holders-respond");
 /// No copy counts in a read that its engine has marked as unverified, until it was compared.
-pub(crate) const VERIFIED: Check = Check::safety(6, "unverified-copy-read");
+pub(crate) const VERIFIED: Check = Check::safety(Invariant::StaleRead, "unverified-copy-read");
 /// An unverified copy brings no value back to an intact replica that had dropped it before the
 /// sender started.
-pub(crate) const OLD_VALUE: Check = Check::safety(4, "unverified-value-sent");
+pub(crate) const OLD_VALUE: Check = Check::safety(Invariant::Resurrection, "unverified-value-sent");
 /// A round is won only after a majority of each replication factor has sent its votes.
-pub(crate) const MAJORITIES: Check = Check::safety(14, "register-majorities");
+pub(crate) const MAJORITIES: Check =
+    Check::safety(Invariant::Linearizability, "register-majorities");
 /// In a read of a register, those votes are from replicas whose proposal has the promised ballot.
-pub(crate) const SETTLED: Check = Check::safety(14, "only-votes-are-read");
+pub(crate) const SETTLED: Check = Check::safety(Invariant::Linearizability, "only-votes-are-read");
 
 /// Checks the reads to which one process has responded.
 pub(crate) fn check_reads(process: &[&Note], found: &mut Ledger) {
@@ -61,7 +62,7 @@ pub(crate) fn check_reads(process: &[&Note], found: &mut Ledger) {
 }
 
 /// Checks the values that unverified copies send.
-pub(crate) fn check_offers(evidence: &Observed, found: &mut Ledger) {
+pub(crate) fn check_offers(evidence: &Evidence, found: &mut Ledger) {
     let is_intact = |node: NodeNo| {
         evidence.replacements(node).next().is_none()
             && evidence.disturbances.iter().all(|d| d.fault != Effect::Damaged.on(node))
@@ -96,7 +97,7 @@ pub(crate) fn check_offers(evidence: &Observed, found: &mut Ledger) {
 }
 
 /// Checks the rounds of registers. The rounds of one request share their votes.
-pub(crate) fn check_rounds(evidence: &Observed, found: &mut Ledger) {
+pub(crate) fn check_rounds(evidence: &Evidence, found: &mut Ledger) {
     let mut votes = BTreeSet::new();
     for note in &evidence.protocol.notes {
         if let Noted::Fact(Fact::Voted { round, replica, is_settled }) = note.what {
@@ -124,7 +125,7 @@ mod tests {
     use crate::history::{KeyIndex, Pruned};
 
     /// The checks that fail if the nodes note these things, one after the other.
-    fn failing(mut evidence: Observed, steps: &[(u32, Noted)]) -> Vec<Check> {
+    fn failing(mut evidence: Evidence, steps: &[(u32, Noted)]) -> Vec<Check> {
         let note = |(at_ns, &(node, what))| Note { at_ns, node: NodeNo(node), what };
         evidence.protocol.notes = (0..).zip(steps).map(note).collect();
         let mut found = Ledger::default();
@@ -152,7 +153,7 @@ mod tests {
             (&[vote(0, false), vote(2, true), won(true)], Some(SETTLED)),
             (&[vote(1, true), vote(2, true), won(true)], Some(MAJORITIES)),
         ] {
-            let mut evidence = Observed::default();
+            let mut evidence = Evidence::default();
             evidence.registers.acceptors.insert(1, vec![vec![0, 1, 2], vec![0]]);
             let steps = Vec::from_iter(facts.iter().map(|fact| (1, Noted::Fact(*fact))));
             assert_eq!(failing(evidence, &steps), expected.as_slice(), "{facts:?}");
@@ -172,7 +173,7 @@ mod tests {
             ([holds, drops, starts, offers], 1, None),
             ([starts, drops, offers, holds], 1, None),
         ] {
-            let mut evidence = Observed::default();
+            let mut evidence = Evidence::default();
             let key = KeyIndex(pruned);
             evidence.pruned = vec![Pruned { key, dropped_ns: vec![0], minted_ns: vec![0] }];
             assert_eq!(failing(evidence, &steps), expected.as_slice());

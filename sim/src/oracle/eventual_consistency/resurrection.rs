@@ -19,10 +19,10 @@ use crate::oracle::Violation;
 use crate::oracle::knowledge::bits::Bits;
 use crate::oracle::knowledge::{Item, KeyView, Reading};
 use crate::oracle::story::{Story, list};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// A read that must know a write never shows a value that this write replaced.
-const RESURRECTION: Check = Check::safety(4, "resurrection");
+const RESURRECTION: Check = Check::safety(Invariant::Resurrection, "resurrection");
 
 pub(crate) fn check(view: &KeyView<'_>, story: &Story<'_>, found: &mut Ledger) {
     for (at, reading) in view.readings.iter().enumerate() {
@@ -47,10 +47,7 @@ pub(crate) fn check(view: &KeyView<'_>, story: &Story<'_>, found: &mut Ledger) {
         for &item in &reading.items {
             let attempts = view.candidates(item, reading.horizon);
             if !attempts.is_empty() && may_return(attempts).is_none() {
-                found.report(
-                    RESURRECTION,
-                    accuse(view, reading, item, view.last == Some(at), story),
-                );
+                found.report(accuse(view, reading, item, view.last == Some(at), story));
             }
         }
     }
@@ -91,5 +88,5 @@ fn accuse(
         reading.op.id,
         list(&[item]),
     );
-    story.violation(4, view.key, ops, explanation)
+    story.violation(RESURRECTION, view.key, ops, explanation)
 }

@@ -25,25 +25,25 @@
 
 use std::collections::BTreeSet;
 
+use crate::history::Evidence;
 use crate::history::{OpId, Outcome};
-use crate::observed::Observed;
 use crate::oracle::Violation;
 use crate::oracle::knowledge::{Item, KeyView, Reading, SiblingRefusal};
 use crate::oracle::story::{Story, list};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// A read shows no value twice, none beside its replacement, and only one in an LWW bucket.
-const CAUSALITY: Check = Check::safety(5, "causality");
+const CAUSALITY: Check = Check::safety(Invariant::Causality, "causality");
 /// An ack reports no more siblings than the concurrent writes allow.
-const SIBLING_COUNT: Check = Check::safety(5, "sibling-count");
+const SIBLING_COUNT: Check = Check::safety(Invariant::Causality, "sibling-count");
 /// A write gets 409 only if its key can have that many siblings.
-const SIBLING_LIMIT: Check = Check::safety(12, "sibling-limit");
+const SIBLING_LIMIT: Check = Check::safety(Invariant::Bounds, "sibling-limit");
 
 /// The number of earlier writes that are told with a wrong ack.
 const TOLD: usize = 5;
 
 pub(crate) fn check(
-    evidence: &Observed,
+    evidence: &Evidence,
     view: &KeyView<'_>,
     story: &Story<'_>,
     found: &mut Ledger,
@@ -62,11 +62,13 @@ pub(crate) fn check(
                 reading.op.id,
                 list(&reading.items)
             );
-            found.report(CAUSALITY, story.violation(5, view.key, vec![reading.op.id], explanation));
+            found.report(story.violation(CAUSALITY, view.key, vec![reading.op.id], explanation));
         }
         let wrong =
             shown_twice(view, reading, story).into_iter().chain(ordered_pair(view, reading, story));
-        wrong.for_each(|violation| found.report(CAUSALITY, violation));
+        for violation in wrong {
+            found.report(violation);
+        }
     }
     let chains = chains(view);
     let slack = |horizon, at_ns| {
@@ -75,7 +77,7 @@ pub(crate) fn check(
     for (at, attempt) in view.attempts.iter().enumerate().filter(|(_, a)| a.op.is_acked()) {
         found.count(SIBLING_COUNT, slack(view.attempts.len(), attempt.op.end_ns));
         if let Some(violation) = too_many(view, at, &chains, story) {
-            found.report(SIBLING_COUNT, violation);
+            found.report(violation);
         }
     }
     let Some(limit) = evidence.rules.siblings_max else { return };
@@ -85,9 +87,9 @@ pub(crate) fn check(
         if view.last_write && evidence.network.layout.is_some() {
             let id = refusal.op.id;
             let explanation = format!("{id} was refused for siblings, though the last write wins.");
-            found.report(SIBLING_LIMIT, story.violation(12, view.key, vec![id], explanation));
+            found.report(story.violation(SIBLING_LIMIT, view.key, vec![id], explanation));
         } else if let Some(violation) = too_few(view, refusal, limit, &chains, story) {
-            found.report(SIBLING_LIMIT, violation);
+            found.report(violation);
         }
     }
 }
@@ -99,7 +101,7 @@ fn shown_twice(view: &KeyView<'_>, reading: &Reading<'_>, story: &Story<'_>) -> 
         "{} showed {twice} twice; equal concurrent values are to be shown once.",
         reading.op.id
     );
-    Some(story.violation(5, view.key, vec![reading.op.id], explanation))
+    Some(story.violation(CAUSALITY, view.key, vec![reading.op.id], explanation))
 }
 
 fn ordered_pair(view: &KeyView<'_>, reading: &Reading<'_>, story: &Story<'_>) -> Option<Violation> {
@@ -130,7 +132,7 @@ fn ordered_pair(view: &KeyView<'_>, reading: &Reading<'_>, story: &Story<'_>) ->
             list(&[later]),
             list(&[earlier]),
         );
-        return Some(story.violation(5, view.key, ops, explanation));
+        return Some(story.violation(CAUSALITY, view.key, ops, explanation));
     }
     None
 }
@@ -181,7 +183,7 @@ fn too_few(
         refusal.op.id,
         beside.len()
     );
-    Some(story.violation(12, view.key, vec![refusal.op.id], explanation))
+    Some(story.violation(SIBLING_LIMIT, view.key, vec![refusal.op.id], explanation))
 }
 
 /// The number of attempts before `horizon` that pruning lets return.
@@ -223,5 +225,10 @@ fn too_many(
     };
     let explanation = format!("the ack of {} reports {problem}.", written.op.id);
     let before = view.attempts[at.saturating_sub(TOLD)..at].iter().map(|other| other.op.id);
-    Some(story.violation(5, view.key, before.chain([written.op.id]).collect(), explanation))
+    Some(story.violation(
+        SIBLING_COUNT,
+        view.key,
+        before.chain([written.op.id]).collect(),
+        explanation,
+    ))
 }

@@ -13,22 +13,22 @@
 
 use std::collections::BTreeSet;
 
+use crate::history::Evidence;
 use crate::history::Outcome;
-use crate::observed::Observed;
 use crate::oracle::Violation;
 use crate::oracle::knowledge::{Attempt, KeyView};
 use crate::oracle::story::{Story, list};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// A read reflects each earlier write whose acks overlap its quorum.
-const STALE_READ: Check = Check::safety(6, "stale-read");
+const STALE_READ: Check = Check::safety(Invariant::StaleRead, "stale-read");
 /// The counts in an ack fit its request.
 ///
 /// While N changes, `required` has only an upper bound.
-const ACK_COUNTS: Check = Check::safety(6, "ack-counts");
+const ACK_COUNTS: Check = Check::safety(Invariant::StaleRead, "ack-counts");
 
 pub(crate) fn check(
-    evidence: &Observed,
+    evidence: &Evidence,
     view: &KeyView<'_>,
     story: &Story<'_>,
     found: &mut Ledger,
@@ -48,7 +48,7 @@ pub(crate) fn check(
         if let Some(violation) =
             dishonest(view, attempt, (fallbacks, n_changes, datacenters), story)
         {
-            found.report(ACK_COUNTS, violation);
+            found.report(violation);
         }
     }
     for (at, reading) in view.readings.iter().enumerate() {
@@ -81,7 +81,7 @@ pub(crate) fn check(
         );
         let mut ops = vec![reading.op.id, first.op.id];
         ops.extend(view.writers(&reading.items, reading.horizon));
-        found.report(STALE_READ, story.violation(6, view.key, ops, explanation));
+        found.report(story.violation(STALE_READ, view.key, ops, explanation));
     }
 }
 
@@ -119,5 +119,5 @@ fn dishonest(
         return None;
     };
     let explanation = format!("the ack of {} can't be true: {problem}.", attempt.op.id);
-    Some(story.violation(6, view.key, vec![attempt.op.id], explanation))
+    Some(story.violation(ACK_COUNTS, view.key, vec![attempt.op.id], explanation))
 }

@@ -4,16 +4,16 @@
 //! So each node that acks it has written its key since the request began.
 
 use super::super::story::Story;
+use crate::history::Evidence;
 use crate::history::{Did, Kind, Outcome};
-use crate::observed::Observed;
 use crate::observed::engines::Step;
 use crate::oracle::steps::Times;
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// If the response to a PUT counts k acks, k storage engines have written its key or a hint of it.
-const IN_STORAGE: Check = Check::safety(6, "acks-reach-storage");
+const IN_STORAGE: Check = Check::safety(Invariant::StaleRead, "acks-reach-storage");
 
-pub(crate) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Ledger) {
     // Nodes of an earlier release do not tell what they write.
     if evidence.engines.is_empty() {
         return;
@@ -43,7 +43,7 @@ pub(crate) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
                 "the response to {} counts {received} acks, and {stored} nodes had stored anything.",
                 op.id
             );
-            found.report(IN_STORAGE, story.violation(6, op.key, vec![op.id], explanation));
+            found.report(story.violation(IN_STORAGE, op.key, vec![op.id], explanation));
         }
     }
 }

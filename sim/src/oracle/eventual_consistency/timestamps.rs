@@ -15,19 +15,19 @@
 //! key has fallbacks, a fault of the coordinator or its links counts too: it may hear one of those
 //! before any replica has announced the timestamp.
 
+use crate::history::Evidence;
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::oracle::knowledge::majority_time::REMEMBERED_NS;
 use crate::oracle::knowledge::{Attempt, KeyView};
 use crate::oracle::story::{Story, seconds};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// An LWW timestamp is within 2 s of what the replicas' clocks and earlier writes allow.
-const TIMESTAMP: Check = Check::safety(1, "timestamp");
+const TIMESTAMP: Check = Check::safety(Invariant::LostWrite, "timestamp");
 /// An LWW write that a majority acks wins over an earlier one with a timestamp from the future.
 ///
 /// The two must be 4.5 s apart or more.
-const FUTURE_TIMESTAMP: Check = Check::safety(1, "future-timestamp");
+const FUTURE_TIMESTAMP: Check = Check::safety(Invariant::LostWrite, "future-timestamp");
 
 /// The lead from which on a timestamp is in the future.
 const FUTURE_NS: i128 = 2_000_000_000;
@@ -35,7 +35,7 @@ const FUTURE_NS: i128 = 2_000_000_000;
 const READ_NS: u64 = 300_000_000;
 
 pub(crate) fn check(
-    evidence: &Observed,
+    evidence: &Evidence,
     view: &KeyView<'_>,
     story: &Story<'_>,
     found: &mut Ledger,
@@ -51,7 +51,7 @@ pub(crate) fn check(
                 seconds(at_ns),
                 seconds(error_ns.unsigned_abs() as u64),
             );
-            found.report(TIMESTAMP, story.violation(1, view.key, Vec::new(), explanation));
+            found.report(story.violation(TIMESTAMP, view.key, Vec::new(), explanation));
         }
     }
     if !evidence.data.changes_ring {
@@ -59,7 +59,7 @@ pub(crate) fn check(
     }
 }
 
-fn check_future(evidence: &Observed, view: &KeyView<'_>, story: &Story<'_>, found: &mut Ledger) {
+fn check_future(evidence: &Evidence, view: &KeyView<'_>, story: &Story<'_>, found: &mut Ledger) {
     let has_majority = |write: &&Attempt<'_>| {
         write.home_acks > write.op.asked.n / 2 && !evidence.is_global(write.op)
     };
@@ -95,7 +95,7 @@ fn check_future(evidence: &Observed, view: &KeyView<'_>, story: &Story<'_>, foun
                 op.id, earlier.op.id,
             );
             let ops = vec![op.id, earlier.op.id];
-            found.report(FUTURE_TIMESTAMP, story.violation(1, view.key, ops, explanation));
+            found.report(story.violation(FUTURE_TIMESTAMP, view.key, ops, explanation));
         }
     }
 }

@@ -5,30 +5,30 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::history::Evidence;
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::engines::Step;
 use crate::observed::protocol::Noted;
 use crate::oracle::steps::placement::Placement;
 use crate::oracle::steps::{Moment, report, require};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// A tombstone is collected only after each home replica has confirmed it.
-const CONFIRMED: Check = Check::safety(4, "confirm-before-collect");
+const CONFIRMED: Check = Check::safety(Invariant::Resurrection, "confirm-before-collect");
 /// A tombstone is collected no sooner than the longest request and 10 s after its first survey.
-const QUIET: Check = Check::safety(4, "quiet-before-collect");
+const QUIET: Check = Check::safety(Invariant::Resurrection, "quiet-before-collect");
 /// A node confirms no tombstone while it keeps a hint for that key.
-const UNHINTED: Check = Check::safety(4, "hints-block-confirmation");
+const UNHINTED: Check = Check::safety(Invariant::Resurrection, "hints-block-confirmation");
 /// No key is collected while a storage node has had a hint for it in its log since before the
 /// first survey. A driver also reports if it has ignored the hints that a survey named.
-pub(crate) const BLOCKED: Check = Check::safety(4, "hints-block-collection");
+pub(crate) const BLOCKED: Check = Check::safety(Invariant::Resurrection, "hints-block-collection");
 /// A collection removes no object from an engine that has a value without a TTL.
-pub(crate) const LIVE: Check = Check::safety(1, "live-value-collected");
+pub(crate) const LIVE: Check = Check::safety(Invariant::LostWrite, "live-value-collected");
 
 /// The speed of the fastest clock that a plan can have.
 const CLOCK_PERCENT_MAX: u64 = 110;
 
-pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     check_hints(evidence, found);
     let quiet_ns = evidence.protocol.quiet_ns * 100 / CLOCK_PERCENT_MAX;
     let mut confirmed = BTreeSet::new();
@@ -56,7 +56,7 @@ pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
     }
 }
 
-fn check_hints(evidence: &Observed, found: &mut Ledger) {
+fn check_hints(evidence: &Evidence, found: &mut Ledger) {
     let mut token_of_hint: BTreeMap<u64, u64> = BTreeMap::new();
     // Since when each hint has been in the log.
     let mut hints_of_node: BTreeMap<NodeNo, BTreeMap<u64, u64>> = BTreeMap::new();

@@ -13,16 +13,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::story::{Story, seconds};
+use crate::history::Evidence;
 use crate::history::{KeyIndex, Kind, OpId, Outcome, ValueId, Written};
-use crate::observed::Observed;
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// A value is stored as a new write at most as often as clients sent it.
-const ONE_WRITE: Check = Check::safety(4, "one-write-per-request");
+const ONE_WRITE: Check = Check::safety(Invariant::Resurrection, "one-write-per-request");
 /// A fallback coordinates each write as a new actor.
-const FALLBACK_ACTOR: Check = Check::safety(1, "fallback-actor");
+const FALLBACK_ACTOR: Check = Check::safety(Invariant::LostWrite, "fallback-actor");
 
-pub(crate) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Ledger) {
     doubled(evidence, story, found);
     let hinted = evidence.writes.iter().filter(|write| write.is_hint);
     let hinted: BTreeSet<(KeyIndex, u64)> = hinted.map(|write| (write.key, write.actor)).collect();
@@ -36,16 +36,18 @@ pub(crate) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) 
                 write.node,
                 seconds(write.at_ns)
             );
-            found.report(
+            found.report(story.violation(
                 FALLBACK_ACTOR,
-                story.violation(1, write.key, ops(evidence, write), explanation),
-            );
+                write.key,
+                ops(evidence, write),
+                explanation,
+            ));
         }
     }
 }
 
 /// Applies rule 1.
-fn doubled(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {
+fn doubled(evidence: &Evidence, story: &Story<'_>, found: &mut Ledger) {
     let mut sent: BTreeMap<ValueId, usize> = BTreeMap::new();
     for op in &evidence.history.ops {
         if let Kind::Put { value } = op.kind
@@ -68,16 +70,13 @@ fn doubled(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {
                 write.node,
                 seconds(write.at_ns)
             );
-            found.report(
-                ONE_WRITE,
-                story.violation(4, write.key, ops(evidence, write), explanation),
-            );
+            found.report(story.violation(ONE_WRITE, write.key, ops(evidence, write), explanation));
         }
     }
 }
 
 /// The requests that sent the value of `write`.
-pub(crate) fn ops(evidence: &Observed, write: &Written) -> Vec<OpId> {
+pub(crate) fn ops(evidence: &Evidence, write: &Written) -> Vec<OpId> {
     let Some(value) = write.value else { return Vec::new() };
     let sent = evidence.history.ops.iter().filter(|op| op.kind == Kind::Put { value });
     sent.map(|op| op.id).collect()

@@ -6,19 +6,19 @@
 //! - `relayed-ping`: a node that asks another one to ping a third gets the response.
 
 use super::{Span, Watch};
+use crate::history::Evidence;
 use crate::history::{Health, Process};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::core::Core;
 use crate::observed::protocol::Noted;
 use crate::oracle::story::seconds;
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 use crate::plan::incidents::Failure;
 
 /// Nodes whose link is cut stay up for each other while a third one reaches both.
-const BRIDGED: Check = Check::liveness(8, "bridged");
+const BRIDGED: Check = Check::liveness(Invariant::FailureDetection, "bridged");
 /// A ping through a helper gets its response while all three nodes are well.
-const RELAYED: Check = Check::liveness(8, "relayed-ping");
+const RELAYED: Check = Check::liveness(Invariant::FailureDetection, "relayed-ping");
 
 /// The intervals in which all hear of a node that has restarted behind cut links.
 const SPREAD_INTERVALS: u64 = 8;
@@ -31,7 +31,7 @@ const PROBE_INTERVALS: u64 = 6;
 const SLACK_NS: u64 = 1_000_000;
 
 impl Watch<'_> {
-    pub(super) fn judge_incidents(&self, evidence: &Observed, found: &mut Ledger) {
+    pub(super) fn judge_incidents(&self, evidence: &Evidence, found: &mut Ledger) {
         let terms = &evidence.terms;
         let core = |outside: Vec<NodeNo>, from_ms, to_ms| Core {
             nodes: self.nodes().into_iter().filter(|node| !outside.contains(node)).collect(),
@@ -54,7 +54,7 @@ impl Watch<'_> {
         self.judge_pings(evidence, found);
     }
 
-    fn judge_bridge(&self, evidence: &Observed, core: &Core, found: &mut Ledger) {
+    fn judge_bridge(&self, evidence: &Evidence, core: &Core, found: &mut Ledger) {
         let interval_ns = self.membership.interval_ns;
         let span =
             Span { from_ns: core.from_ns + SPREAD_INTERVALS * interval_ns, to_ns: core.until_ns };
@@ -83,7 +83,7 @@ impl Watch<'_> {
         }
     }
 
-    fn judge_pings(&self, evidence: &Observed, found: &mut Ledger) {
+    fn judge_pings(&self, evidence: &Evidence, found: &mut Ledger) {
         let (notes, Some(layout)) = (&evidence.protocol.notes, &evidence.network.layout) else {
             return;
         };

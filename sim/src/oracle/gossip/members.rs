@@ -19,29 +19,29 @@
 use std::collections::BTreeMap;
 
 use super::super::story::seconds;
+use crate::history::Evidence;
 use crate::history::{Did, Disturbance, Effect, Ending, Health, Membership, Process, Step, Target};
 use crate::machine::{Machine, NodeNo};
-use crate::observed::Observed;
 use crate::observed::network::Incident;
 use crate::observed::protocol::{Note, Noted};
 use crate::oracle::steps::{Moment, concerns, faults, first_of, report, require};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// A member is marked down only after 2 gossip intervals of silence.
-const JUST_HEARD: Check = Check::safety(8, "silent-before-down");
+const JUST_HEARD: Check = Check::safety(Invariant::FailureDetection, "silent-before-down");
 /// A node notices that it was paused or suspended for 4 gossip intervals.
-const OWN_PAUSE: Check = Check::liveness(8, "own-pause-noticed");
+const OWN_PAUSE: Check = Check::liveness(Invariant::FailureDetection, "own-pause-noticed");
 /// Some node hears of each clean shutdown.
-const GOODBYE: Check = Check::liveness(8, "goodbye-heard");
+const GOODBYE: Check = Check::liveness(Invariant::FailureDetection, "goodbye-heard");
 /// Between its ping and its suspicion, a node asks a member that is up to ping too.
-pub(crate) const HELPED: Check = Check::safety(8, "indirect-ping");
+pub(crate) const HELPED: Check = Check::safety(Invariant::FailureDetection, "indirect-ping");
 
 /// A member that was heard within this many intervals is not down, whatever others report.
 const SILENT_MIN: u64 = 2;
 /// A pause of so many intervals makes a round of gossip late, whenever it began.
 const LONG: u64 = 4;
 
-pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     let Some(membership) = &evidence.membership else { return };
     if evidence.steps.is_empty() {
         return;
@@ -69,7 +69,7 @@ pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
 }
 
 /// Checks the suspicions of one process.
-pub(crate) fn check_pings(evidence: &Observed, process: &[&Note], found: &mut Ledger) {
+pub(crate) fn check_pings(evidence: &Evidence, process: &[&Note], found: &mut Ledger) {
     let (Some(first), Some(last)) = (process.first(), process.last()) else { return };
     let beliefs = evidence.membership.iter().flat_map(|membership| &membership.beliefs);
     let own = beliefs
@@ -92,7 +92,7 @@ pub(crate) fn check_pings(evidence: &Observed, process: &[&Note], found: &mut Le
 }
 
 /// Applies rule 3, if `process` was asked to stop and did. The goodbye leaves when it is asked.
-fn goodbye(evidence: &Observed, membership: &Membership, process: &Process, found: &mut Ledger) {
+fn goodbye(evidence: &Evidence, membership: &Membership, process: &Process, found: &mut Ledger) {
     let Process { node, start_ns: began_ns, end: Some((left_ns, Ending::Exit)) } = *process else {
         return;
     };
@@ -148,7 +148,7 @@ fn goodbye(evidence: &Observed, membership: &Membership, process: &Process, foun
 
 /// Applies rule 2.
 fn own_pause(
-    evidence: &Observed,
+    evidence: &Evidence,
     membership: &Membership,
     node: NodeNo,
     pause: &Disturbance,

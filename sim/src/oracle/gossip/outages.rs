@@ -7,23 +7,23 @@
 use std::collections::BTreeSet;
 
 use super::{FOUND, Span, Watch, is_gone, is_mild};
+use crate::history::Evidence;
 use crate::history::{Disturbance, Effect, Health, Process};
 use crate::machine::{Machine, NodeNo};
-use crate::observed::Observed;
 use crate::observed::core::Core;
 use crate::observed::network::Incident;
 use crate::observed::protocol::Noted;
 use crate::oracle::core::circumstances;
 
 use crate::oracle::story::seconds;
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// Each node of its datacenter pings a silent node within the detection bound.
 ///
 /// It asks helpers within one more interval, unless it was paused lately.
-const PROBE: Check = Check::liveness(8, "probe-time");
+const PROBE: Check = Check::liveness(Invariant::FailureDetection, "probe-time");
 /// From the detection bound on, no node of the healthy core marks another one down.
-const CORE_UP: Check = Check::liveness(8, "core-up");
+const CORE_UP: Check = Check::liveness(Invariant::FailureDetection, "core-up");
 
 /// The bound in gossip intervals while heartbeats are regular: 1 for the last one to spread, 5 of
 /// silence, and 2 for the probe and its report.
@@ -45,7 +45,7 @@ const FRESH_INTERVALS: u64 = 12;
 const PAUSE_INTERVALS: u64 = 10;
 
 impl Watch<'_> {
-    pub(super) fn judge_outages(&self, evidence: &Observed, core: &Core, found: &mut Ledger) {
+    pub(super) fn judge_outages(&self, evidence: &Evidence, core: &Core, found: &mut Ledger) {
         let end = Span { from_ns: core.until_ns, to_ns: core.until_ns };
         let observers: Vec<&Process> =
             self.running(end).filter(|process| core.nodes.contains(&process.node)).collect();
@@ -118,7 +118,7 @@ impl Watch<'_> {
     /// slowness the reports of two others would hide. The node must be down throughout `down`.
     fn judge_probe(
         &self,
-        evidence: &Observed,
+        evidence: &Evidence,
         (observer, node): (&Process, NodeNo),
         healthy_ns: u64,
         down: Span,
@@ -180,7 +180,7 @@ impl Watch<'_> {
     }
 
     /// The time in which `observer` must mark `node` down.
-    fn bound_ns(&self, evidence: &Observed, core: &Core, observer: NodeNo, node: NodeNo) -> u64 {
+    fn bound_ns(&self, evidence: &Evidence, core: &Core, observer: NodeNo, node: NodeNo) -> u64 {
         let interval_ns = self.membership.interval_ns;
         let is_near = |other: &NodeNo| {
             evidence.datacenters.get(other.index()) == evidence.datacenters.get(node.index())
@@ -207,7 +207,7 @@ impl Watch<'_> {
 
     /// True if heartbeats of `node` may lately have reached its own datacenter through another one.
     /// Detectors have learned that slower pace, or get the last ones only when the cut ends.
-    fn came_over_the_wan(&self, evidence: &Observed, core: &Core, node: NodeNo) -> bool {
+    fn came_over_the_wan(&self, evidence: &Evidence, core: &Core, node: NodeNo) -> bool {
         let from_ns =
             core.from_ns.saturating_sub(REMEMBERED_INTERVALS * self.membership.interval_ns);
         let cuts = || {

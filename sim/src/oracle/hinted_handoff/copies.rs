@@ -10,18 +10,18 @@
 //! hint is left, which is a violation by itself.
 
 use super::may_be_unsynced;
+use crate::history::Evidence;
 use crate::history::Operation;
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::oracle::knowledge::{KeyView, Known};
 use crate::oracle::story::{Story, list};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// Once the hints are delivered, a write with k acks is on k home replicas.
-const COPIES: Check = Check::safety(9, "hinted-handoff");
+const COPIES: Check = Check::safety(Invariant::HintedHandoff, "hinted-handoff");
 
 pub(crate) fn check(
-    evidence: &Observed,
+    evidence: &Evidence,
     view: &KeyView<'_>,
     story: &Story<'_>,
     found: &mut Ledger,
@@ -57,12 +57,12 @@ pub(crate) fn check(
             known.len() - without.len(),
             without.join(", "),
         );
-        found.report(COPIES, story.violation(9, view.key, vec![attempt.op.id], explanation));
+        found.report(story.violation(COPIES, view.key, vec![attempt.op.id], explanation));
     }
 }
 
 /// True if a node may have acked `op`, and died before it had synced it.
-fn is_unsynced(evidence: &Observed, op: &Operation) -> bool {
+fn is_unsynced(evidence: &Evidence, op: &Operation) -> bool {
     if evidence.rules.sync_always {
         return false;
     }

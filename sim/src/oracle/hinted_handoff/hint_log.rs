@@ -8,18 +8,18 @@
 use std::collections::BTreeMap;
 
 use crate::history::Effect;
-use crate::observed::Observed;
+use crate::history::Evidence;
 use crate::observed::protocol::{Note, Noted};
 use crate::oracle::steps::{faults, report, require};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// When a node releases log segments, each of its hints is still in the log.
-const IN_LOG: Check = Check::safety(9, "hint-in-log");
+const IN_LOG: Check = Check::safety(Invariant::HintedHandoff, "hint-in-log");
 /// A restart brings no dropped hint back.
-const STAYS_DROPPED: Check = Check::safety(4, "hint-stays-dropped");
+const STAYS_DROPPED: Check = Check::safety(Invariant::Resurrection, "hint-stays-dropped");
 
 /// Checks the notes of one node.
-pub(crate) fn check(evidence: &Observed, notes: &[&Note], found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, notes: &[&Note], found: &mut Ledger) {
     // The batch of each hint, and the batch and time of each removal.
     let mut held: BTreeMap<u64, u64> = BTreeMap::new();
     let mut dropped: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
@@ -56,7 +56,7 @@ pub(crate) fn check(evidence: &Observed, notes: &[&Note], found: &mut Ledger) {
 }
 
 /// True if the node's disk lost data between `from_ns` and `note`.
-fn lost_data(evidence: &Observed, note: &Note, from_ns: u64) -> bool {
+fn lost_data(evidence: &Evidence, note: &Note, from_ns: u64) -> bool {
     let losses = [Effect::RolledBack, Effect::SilentLoss].map(|what| what.on(note.node));
     faults(evidence, from_ns, note.at_ns).any(|d| losses.contains(&d.fault))
 }

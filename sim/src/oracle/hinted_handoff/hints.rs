@@ -12,16 +12,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::history::Evidence;
 use crate::history::{Did, HintChange, KeyIndex, Step};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::protocol::Noted;
 use crate::oracle::steps::placement::{Placement, datacenter};
 use crate::oracle::steps::{Times, report, require};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// A hint is dropped only when its recipients have all of it.
-const DELIVERED: Check = Check::safety(9, "deliver-before-drop");
+const DELIVERED: Check = Check::safety(Invariant::HintedHandoff, "deliver-before-drop");
 
 /// A hint that was sent.
 #[derive(Default)]
@@ -31,7 +31,7 @@ struct Sent {
     taken_by: BTreeSet<NodeNo>,
 }
 
-pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     remote(evidence, found);
     let mut sent: BTreeMap<(NodeNo, KeyIndex, NodeNo), Sent> = BTreeMap::new();
     for step in &evidence.steps {
@@ -62,7 +62,7 @@ pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
 
 /// Why the hint must not be dropped.
 fn wrong(
-    evidence: &Observed,
+    evidence: &Evidence,
     (step, key): (&Step, KeyIndex),
     (owner, how): (NodeNo, HintChange),
     sent: &Sent,
@@ -83,7 +83,7 @@ fn wrong(
 }
 
 /// Applies rule 4.
-fn remote(evidence: &Observed, found: &mut Ledger) {
+fn remote(evidence: &Evidence, found: &mut Ledger) {
     let datacenters: BTreeSet<_> = evidence.datacenters.iter().copied().map(Some).collect();
     if datacenters.len() < 2 {
         return;

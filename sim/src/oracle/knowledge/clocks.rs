@@ -3,8 +3,8 @@
 //! Without that evidence, clocks are within 50 ms of the true time, or anywhere if one had a fault.
 
 use crate::history::Effect;
+use crate::history::Evidence;
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::data::Clock;
 
 /// Nodes read their clocks in whole milliseconds.
@@ -30,7 +30,7 @@ pub(crate) struct Clocks<'a> {
 
 impl<'a> Clocks<'a> {
     /// The clocks of all nodes.
-    pub(crate) fn new(evidence: &'a Observed) -> Self {
+    pub(crate) fn new(evidence: &'a Evidence) -> Self {
         let known = &evidence.data.clocks[..];
         let error_ns = if !known.is_empty() {
             TICK_NS

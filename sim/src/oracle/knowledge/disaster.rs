@@ -8,9 +8,9 @@
 //! operator's recovery. A removal that the cluster forgets counts as that fault. `one-holder`
 //! still holds for nodes that have the same ring.
 
-use crate::observed::Observed;
+use crate::history::Evidence;
 
 /// The exemption of a case in this time.
-pub(crate) fn exemption(evidence: &Observed, from_ns: u64, to_ns: u64) -> Option<&'static str> {
+pub(crate) fn exemption(evidence: &Evidence, from_ns: u64, to_ns: u64) -> Option<&'static str> {
     evidence.in_disaster(from_ns, to_ns).then_some("disaster")
 }

@@ -12,9 +12,9 @@
 //! delay of its links.
 
 use super::clocks::{Clocks, Span, TICK_NS};
+use crate::history::Evidence;
 use crate::history::{Effect, KeyIndex, Operation};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::oracle::availability::health::Faults;
 
 /// The time for which a node counts a reading of another clock: 4 s, by a clock that may be slow.
@@ -26,7 +26,7 @@ const READING_NS: i128 = 300_000_000;
 
 /// What the clocks of a run allow.
 pub(crate) struct MajorityTime<'a> {
-    evidence: &'a Observed,
+    evidence: &'a Evidence,
     faults: Faults<'a>,
     pub(crate) has_clock_fault: bool,
 }
@@ -42,7 +42,7 @@ pub(crate) struct Known {
 }
 
 impl<'a> MajorityTime<'a> {
-    pub(crate) fn new(evidence: &'a Observed) -> Self {
+    pub(crate) fn new(evidence: &'a Evidence) -> Self {
         let has_clock_fault =
             evidence.disturbances.iter().any(|d| d.fault.what == Effect::ClockWrong);
         Self { evidence, faults: Faults::new(evidence), has_clock_fault }
@@ -250,8 +250,8 @@ pub(crate) mod tests {
     pub(in crate::oracle) const HOUR_MS: i64 = 3_600_000;
 
     /// Three replicas. The clocks of the first ones step by `steps_ms` at 1 s.
-    pub(in crate::oracle) fn three(steps_ms: &[i64], is_n3_cut_off: bool) -> Observed {
-        let mut evidence = Observed::default();
+    pub(in crate::oracle) fn three(steps_ms: &[i64], is_n3_cut_off: bool) -> Evidence {
+        let mut evidence = Evidence::default();
         evidence.data.clocks = vec![Clock::default(); 3];
         (evidence.data.replicas, evidence.data.corrections) = (Some(3), Some(Notes::default()));
         let lasting = |fault| Disturbance { fault, start_ns: 1_000 * MS, end_ns: u64::MAX };

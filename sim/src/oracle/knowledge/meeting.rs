@@ -30,9 +30,9 @@ use super::disaster;
 use super::old_ring::have_other_rings;
 use super::undone::{Acks, Loss};
 use super::{KeyView, effective_until};
+use crate::history::Evidence;
 use crate::history::{Disturbance, Effect, Fault, Operation};
 use crate::machine::{Machine, NodeNo};
-use crate::observed::Observed;
 
 /// A promise of the store about one case.
 #[derive(Clone, Copy, Debug)]
@@ -79,7 +79,7 @@ impl Due {
 /// The replies that a read asked for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Replies<'a> {
-    evidence: &'a Observed,
+    evidence: &'a Evidence,
     op: &'a Operation,
     /// R.
     need: u8,
@@ -94,13 +94,13 @@ pub(crate) struct Replies<'a> {
 
 impl<'a> Replies<'a> {
     /// Those of a GET or a listing.
-    pub(crate) fn of_read(evidence: &'a Observed, op: &'a Operation) -> Self {
+    pub(crate) fn of_read(evidence: &'a Evidence, op: &'a Operation) -> Self {
         let local = Self::before_write(evidence, op, op.asked.need);
         Self { each: op.asked.each, is_global: evidence.is_global(op), ..local }
     }
 
     /// Those of the local read with which a write begins.
-    pub(crate) fn before_write(evidence: &'a Observed, op: &'a Operation, need: u8) -> Self {
+    pub(crate) fn before_write(evidence: &'a Evidence, op: &'a Operation, need: u8) -> Self {
         let has_one_version = evidence.data.fallback_replies.is_some();
         let has_hints = op.searches_fallbacks() && has_one_version;
         let may_count_others = op.asked.sloppy && !has_hints;
@@ -234,7 +234,7 @@ impl<'a> Replies<'a> {
 }
 
 /// The exemption, if a sloppy read of `need` replicas may have counted a node that is no home.
-fn sloppiness(evidence: &Observed, op: &Operation, need: u8) -> Option<&'static str> {
+fn sloppiness(evidence: &Evidence, op: &Operation, need: u8) -> Option<&'static str> {
     let end_ns = effective_until(op);
     let notes = evidence.data.fallback_replies.as_ref();
     if notes.is_none_or(|notes| !notes.during(op, end_ns).is_empty()) {
@@ -253,7 +253,7 @@ fn sloppiness(evidence: &Observed, op: &Operation, need: u8) -> Option<&'static 
 /// True if `home` could exchange nothing with any node of `far` in this time, and one of these was
 /// up. So it had to wait for that one.
 fn are_cut_off(
-    evidence: &Observed,
+    evidence: &Evidence,
     home: NodeNo,
     far: &[NodeNo],
     (from_ns, to_ns): (u64, u64),
@@ -271,7 +271,7 @@ fn are_cut_off(
 }
 
 /// True if other nodes may have taken `node` for down at some time from `from_ns` to `to_ns`.
-fn was_away(evidence: &Observed, node: NodeNo, from_ns: u64, to_ns: u64) -> bool {
+fn was_away(evidence: &Evidence, node: NodeNo, from_ns: u64, to_ns: u64) -> bool {
     let node = Machine::Node(node);
     let has_broken_link =
         |fault: Fault| fault.broken_link().is_some_and(|(from, to)| from == node || to == node);

@@ -2,8 +2,8 @@
 //! was taken: it reaches no node that has seen that later process.
 
 use crate::history::Disturbance;
+use crate::history::Evidence;
 use crate::machine::{Machine, NodeNo};
-use crate::observed::Observed;
 use crate::observed::network::Incident;
 use crate::observed::protocol::{Noted, Record};
 
@@ -13,7 +13,7 @@ const SAVED_NS: u64 = 5_000_000_000;
 const LISTENS_NS: u64 = 1_000_000_000;
 
 /// True if `node` has served from this `image`, and no node could tell it of a later process.
-pub(crate) fn is_unrecognized(evidence: &Observed, node: NodeNo, image: &Disturbance) -> bool {
+pub(crate) fn is_unrecognized(evidence: &Evidence, node: NodeNo, image: &Disturbance) -> bool {
     let processes = evidence.membership.iter().flat_map(|all| &all.processes);
     let starts = processes.filter(|process| process.node == node).map(|process| process.start_ns);
     let is_later = |start_ns: u64| image.start_ns > 0 && image.overlaps(start_ns, start_ns);
@@ -68,7 +68,7 @@ mod tests {
             start_ns: from_s * S,
             end_ns: to_s * S,
         };
-        let (mut run, node) = (Observed::default(), NodeNo(1));
+        let (mut run, node) = (Evidence::default(), NodeNo(1));
         run.disturbances =
             vec![fault(Effect::Down, 2, (25, 40)), fault(Effect::Down, 3, n3_down_s)];
         let processes = [0, 10, 30].map(|s| Process { node, start_ns: s * S, end: None }).into();

@@ -3,9 +3,9 @@
 
 use std::ops::Range;
 
+use crate::history::Evidence;
 use crate::history::{Operation, RingTaken, Target};
 use crate::machine::{Machine, NodeNo};
-use crate::observed::Observed;
 use crate::observed::calm::has_calm;
 use crate::observed::protocol::Noted;
 
@@ -16,7 +16,7 @@ pub(crate) const LEARNED_NS: u64 = 15_000_000_000;
 
 /// True if no fault hit `nodes` or their links for `for_ns` in a row, within `span`.
 pub(crate) fn was_calm(
-    evidence: &Observed,
+    evidence: &Evidence,
     nodes: &[NodeNo],
     for_ns: u64,
     span: Range<u64>,
@@ -31,7 +31,7 @@ pub(crate) fn was_calm(
 
 /// True if `node` has been behind the others ever since it got its directory, and has heard of no
 /// newer ring that it could have fetched by `at_ns`. It must hear of one in [`LEARNED_NS`].
-pub(crate) fn is_unaware(evidence: &Observed, node: NodeNo, at_ns: u64) -> bool {
+pub(crate) fn is_unaware(evidence: &Evidence, node: NodeNo, at_ns: u64) -> bool {
     let ends = evidence.replacements(node).map(|d| d.end_ns).filter(|end_ns| *end_ns <= at_ns);
     let Some(replaced_ns) = ends.max().filter(|ns| !evidence.is_removal(node, *ns)) else {
         return false;
@@ -65,7 +65,7 @@ pub(crate) fn is_unaware(evidence: &Observed, node: NodeNo, at_ns: u64) -> bool 
 }
 
 /// True if `read` or `write` may have counted a node that could not know of the other's ring.
-pub(crate) fn have_other_rings(evidence: &Observed, read: &Operation, write: &Operation) -> bool {
+pub(crate) fn have_other_rings(evidence: &Evidence, read: &Operation, write: &Operation) -> bool {
     !evidence.rings.seen.is_empty()
         && (has_unaware_replica(evidence, read, write)
             || has_unaware_replica(evidence, write, read)
@@ -73,14 +73,14 @@ pub(crate) fn have_other_rings(evidence: &Observed, read: &Operation, write: &Op
 }
 
 /// True if the old replicas of the key had the time to bring `write` to the new ones before `read`.
-fn had_time_to_hand_off(evidence: &Observed, write: &Operation, read: &Operation) -> bool {
+fn had_time_to_hand_off(evidence: &Evidence, write: &Operation, read: &Operation) -> bool {
     let replicas = evidence.holders(read.key, read.node, 0, read.start_ns).concat();
     was_calm(evidence, &replicas, LEARNED_NS, write.end_ns..read.start_ns)
 }
 
 /// True if `op` was made under an older ring than `other`, in which an unaware node has a replica
 /// of their key. Their quorums need not overlap then.
-fn has_unaware_replica(evidence: &Observed, op: &Operation, other: &Operation) -> bool {
+fn has_unaware_replica(evidence: &Evidence, op: &Operation, other: &Operation) -> bool {
     let was_unaware =
         |node| is_unaware(evidence, node, op.start_ns) || is_unaware(evidence, node, op.end_ns);
     evidence.ring_of(op.node, op.start_ns) < evidence.ring_of(other.node, other.end_ns)

@@ -25,8 +25,8 @@
 //! while the request was under way. A write without an answer may have any later one.
 
 use super::KeyView;
+use crate::history::Evidence;
 use crate::history::{Operation, Outcome};
-use crate::observed::Observed;
 use crate::oracle::eventual_consistency::{resurrection, siblings};
 use crate::oracle::story::Story;
 
@@ -40,7 +40,7 @@ pub(crate) struct Replaced {
 }
 
 /// The times at which nodes dropped an actor that the write `op` may have.
-pub(crate) fn dropped_ns(evidence: &Observed, op: &Operation) -> Vec<u64> {
+pub(crate) fn dropped_ns(evidence: &Evidence, op: &Operation) -> Vec<u64> {
     let until_ns = match op.outcome {
         Outcome::Acked { .. } => op.end_ns,
         Outcome::Got(_) | Outcome::NextPage | Outcome::Refused { .. } | Outcome::Unknown { .. } => {
@@ -55,7 +55,7 @@ pub(crate) fn dropped_ns(evidence: &Observed, op: &Operation) -> Vec<u64> {
 
 /// The write that surely was the first to replace the attempt `at`; `None`: there is none, or
 /// pruning does not concern the attempt.
-pub(crate) fn replaced(evidence: &Observed, view: &KeyView<'_>, at: usize) -> Option<Replaced> {
+pub(crate) fn replaced(evidence: &Evidence, view: &KeyView<'_>, at: usize) -> Option<Replaced> {
     // Where the last write wins, a write may replace another without having seen it.
     if view.attempts[at].dropped_ns.is_empty() || view.last_write {
         return None;
@@ -73,7 +73,7 @@ pub(crate) fn replaced(evidence: &Observed, view: &KeyView<'_>, at: usize) -> Op
 }
 
 /// The number of accusations that would come in addition if nothing had been pruned.
-pub(crate) fn excused(evidence: &Observed, view: KeyView<'_>, story: &Story<'_>) -> u64 {
+pub(crate) fn excused(evidence: &Evidence, view: KeyView<'_>, story: &Story<'_>) -> u64 {
     if view.attempts.iter().all(|attempt| attempt.dropped_ns.is_empty()) {
         return 0;
     }

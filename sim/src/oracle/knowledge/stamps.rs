@@ -11,9 +11,9 @@
 use super::clocks::{Clocks, Span, TICK_NS};
 use super::effective_until;
 use super::majority_time::MajorityTime;
+use crate::history::Evidence;
 use crate::history::{KeyIndex, Kind, Operation, ValueId};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 
 /// The writes that nodes minted for one key.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ struct Mint {
 
 impl<'a> Stamps<'a> {
     pub(crate) fn new(
-        evidence: &'a Observed,
+        evidence: &'a Evidence,
         time: &MajorityTime<'_>,
         (key, ops): (KeyIndex, &[&Operation]),
         attempts: usize,

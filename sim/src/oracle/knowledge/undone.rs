@@ -17,11 +17,11 @@
 
 use std::collections::BTreeSet;
 
+use crate::history::Evidence;
 use crate::history::{
     Disturbance, Effect, HintChange, Kept, KeyIndex, Operation, Outcome, Ring, Target,
 };
 use crate::machine::{Machine, NodeNo};
-use crate::observed::Observed;
 
 /// A healthy node has synced a write this long after it stored it, with a wide margin.
 const SYNCED_WITHIN_NS: u64 = 1_000_000_000;
@@ -76,7 +76,7 @@ impl Acks {
 /// The evidence about the copies of one key.
 #[derive(Debug)]
 pub(crate) struct Copies<'a> {
-    evidence: &'a Observed,
+    evidence: &'a Evidence,
     /// The faults of single nodes.
     faults: Vec<(NodeNo, &'a Disturbance)>,
     /// When nodes stored the key, in order; `None`: unknown.
@@ -86,7 +86,7 @@ pub(crate) struct Copies<'a> {
 }
 
 impl<'a> Copies<'a> {
-    pub(crate) fn new(evidence: &'a Observed, key: KeyIndex) -> Self {
+    pub(crate) fn new(evidence: &'a Evidence, key: KeyIndex) -> Self {
         let faults = evidence.disturbances.iter().filter_map(|d| match d.fault.at {
             Target::Machine(Machine::Node(node)) => Some((node, d)),
             Target::Machine(Machine::Client(_)) | Target::Link { .. } => None,

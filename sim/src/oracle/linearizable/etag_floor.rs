@@ -8,15 +8,15 @@
 //! **Exemptions:** those of `linearizability`, to the end of the run.
 
 use super::promise_ends;
-use crate::observed::Observed;
+use crate::history::Evidence;
 use crate::observed::registers::{Floor, Got, Request};
 use crate::oracle::story::seconds;
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// ETags keep rising from an export to an import, and after it.
-const ETAG_FLOOR: Check = Check::safety(14, "etag-floor");
+const ETAG_FLOOR: Check = Check::safety(Invariant::Linearizability, "etag-floor");
 
-pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     let (requests, floors) = (&evidence.registers.requests, &evidence.registers.floors);
     let mut judge = |key: usize, at_ns: u64, problem: Option<String>| {
         let ended = promise_ends(evidence, key).filter(|(until_ns, _)| *until_ns <= at_ns);
@@ -73,7 +73,7 @@ mod tests {
 
     /// One write gets the ETag 10, from 100 to 200 ns. A replica may lose its data unnoticed.
     fn passes(floor: Floor, lost_ns: Option<u64>) -> bool {
-        let mut evidence = Observed::default();
+        let mut evidence = Evidence::default();
         evidence.registers.requests = vec![Request {
             client: ClientNo(1),
             node: NodeNo(1),

@@ -14,15 +14,15 @@
 //! another.
 
 use super::{SKEW_NS, report, written};
-use crate::observed::Observed;
+use crate::history::Evidence;
 use crate::observed::registers::{Asked, Got, If, Request};
 use crate::oracle::knowledge::majority_time::{MajorityTime, REMEMBERED_NS, minority};
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// No request finds a linearizable value after its TTL has ended.
 ///
 /// The margin is 100 ms. With a wrong clock it is 700 ms and a round trip.
-const EXPIRY: Check = Check::safety(14, "register-expiry");
+const EXPIRY: Check = Check::safety(Invariant::Linearizability, "register-expiry");
 
 /// A write counts as checked if its value has certainly ended this long after its TTL.
 const DUE_NS: u64 = 1_000_000_000;
@@ -34,7 +34,7 @@ pub(crate) struct Lifetimes<'a> {
 }
 
 impl<'a> Lifetimes<'a> {
-    pub(crate) fn new(evidence: &'a Observed) -> Self {
+    pub(crate) fn new(evidence: &'a Evidence) -> Self {
         Self { time: MajorityTime::new(evidence), replicas: evidence.registers.replicas }
     }
 
@@ -162,7 +162,7 @@ mod tests {
     }
 
     /// A lease of 2 s is taken at `writer` at 20 s.
-    fn evidence(writer: u32, mut evidence: Observed, later: Request) -> Observed {
+    fn evidence(writer: u32, mut evidence: Evidence, later: Request) -> Evidence {
         let taken = request(writer, 20_000, (Asked::Put(If::Absent, 1), Got::Written(Some(10))));
         evidence.registers.requests = vec![Request { ttl_ns: Some(2_000 * MS), ..taken }, later];
         evidence.registers.homes = vec![NodeNo::first(3).collect()];
@@ -170,7 +170,7 @@ mod tests {
         evidence
     }
 
-    fn passes(evidence: &Observed) -> bool {
+    fn passes(evidence: &Evidence) -> bool {
         let (requests, mut found): (Vec<_>, _) =
             (evidence.registers.requests.iter().collect(), Ledger::default());
         Lifetimes::new(evidence).check(&requests, u64::MAX, &mut found);

@@ -1,23 +1,23 @@
 //! The liveness of a linearizable bucket.
 
+use crate::history::Evidence;
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::registers::{Got, Request};
 use crate::oracle::story::seconds;
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 use crate::plan::incidents::Failure;
 
 /// A marked request for a linearizable key succeeds in time while a majority is well.
 ///
 /// It gets 500 ms, or 200 ms and 24 link delays, once the other replicas have been silent for 2 s.
 /// No request is marked in a plan with ring changes or rival proposers.
-const PROGRESS: Check = Check::liveness(7, "register-progress");
+const PROGRESS: Check = Check::liveness(Invariant::Availability, "register-progress");
 /// A replica that hangs or is cut off delays a marked linearizable request by 500 ms at most.
-const FAILOVER: Check = Check::liveness(7, "register-failover");
+const FAILOVER: Check = Check::liveness(Invariant::Availability, "register-failover");
 /// After healing, each linearizable key can be read and replaced.
-const HEALED: Check = Check::liveness(7, "register-healed");
+const HEALED: Check = Check::liveness(Invariant::Availability, "register-healed");
 /// Deletes and failed writes of linearizable keys leave no state. One run in four waits for that.
-const COLLECTED: Check = Check::liveness(3, "registers-collected");
+const COLLECTED: Check = Check::liveness(Invariant::Convergence, "registers-collected");
 
 /// The time of a request beside its links, and the time that a new cluster needs before it votes.
 const SERVICE_NS: u64 = 200_000_000;
@@ -27,7 +27,7 @@ const FAILOVER_NS: u64 = 500_000_000;
 /// Link crossings of a request that reads, is forwarded, waits for one batch and runs both phases.
 const CROSSINGS: u64 = 24;
 
-pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     let registers = &evidence.registers;
     let mut report = |check: Check, problem: Option<String>| {
         found.count(check, None);
@@ -79,8 +79,8 @@ pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
 }
 
 /// The time that `request` needs if the plan marks it, and its replicas that may fail unnoticed.
-fn marked(evidence: &Observed, request: &Request) -> Option<(u64, Vec<NodeNo>)> {
-    let Observed { terms, registers, network, .. } = evidence;
+fn marked(evidence: &Evidence, request: &Request) -> Option<(u64, Vec<NodeNo>)> {
+    let Evidence { terms, registers, network, .. } = evidence;
     let (mark, homes) =
         (terms.mark(request.node, request.start_ns)?, registers.homes.get(request.key)?);
     let (failing, healthy): (Vec<NodeNo>, Vec<NodeNo>) =

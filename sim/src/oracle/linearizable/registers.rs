@@ -4,23 +4,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::history::Evidence;
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::protocol::Noted;
 use crate::observed::registers::RegisterStep;
 use crate::oracle::steps::require;
-use crate::oracle::{Check, Ledger};
+use crate::oracle::{Check, Invariant, Ledger};
 
 /// A majority has accepted each value of a register that is read or acked.
-const CHOSEN: Check = Check::safety(14, "majority-holds");
+const CHOSEN: Check = Check::safety(Invariant::Linearizability, "majority-holds");
 /// A node on a replaced directory recovers its votes before it votes on a register.
-const RECOVERS: Check = Check::safety(14, "recover-before-vote");
+const RECOVERS: Check = Check::safety(Invariant::Linearizability, "recover-before-vote");
 /// A recovery of votes copies from a replica of each majority.
-const HELPERS: Check = Check::safety(14, "enough-helpers");
+const HELPERS: Check = Check::safety(Invariant::Linearizability, "enough-helpers");
 /// A node that has helped a recovery votes in no round that began before.
-const ENDS_ROUNDS: Check = Check::safety(14, "help-ends-rounds");
+const ENDS_ROUNDS: Check = Check::safety(Invariant::Linearizability, "help-ends-rounds");
 
-pub(crate) fn check(evidence: &Observed, found: &mut Ledger) {
+pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     let (replicas, majority) = (evidence.registers.replicas, evidence.registers.majority());
     let mut holders: BTreeMap<u64, BTreeSet<NodeNo>> = BTreeMap::new();
     let mut without_votes = BTreeSet::new();
@@ -83,7 +83,7 @@ mod tests {
             (&[(2, begun), (1, Helped { partition: 2 }), (1, voted)], true),
             (&[(2, begun), (1, Helped { partition: 1 }), (1, voted)], false),
         ] {
-            let (mut evidence, mut found) = (Observed::default(), Ledger::default());
+            let (mut evidence, mut found) = (Evidence::default(), Ledger::default());
             let note =
                 |&(node, step)| Note { at_ns: 0, node: NodeNo(node), what: Noted::Register(step) };
             evidence.protocol.notes = steps.iter().map(note).collect();

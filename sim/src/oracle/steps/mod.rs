@@ -37,12 +37,12 @@ use super::hinted_handoff::{hint_log, hints};
 use super::linearizable::registers;
 use super::story::{Story, seconds};
 use crate::events::node;
+use crate::history::Evidence;
 use crate::history::{Did, Disturbance, Effect, Fault, Step, Target};
 use crate::machine::{Machine, NodeNo};
-use crate::observed::Observed;
 use crate::observed::calm::after_running;
 use crate::observed::protocol::{Note, Noted};
-use crate::oracle::{Check, Found, Ledger};
+use crate::oracle::{Check, Invariant, Ledger, Violation};
 
 pub(super) const SECOND: u64 = 1_000_000_000;
 
@@ -64,9 +64,9 @@ const SELF_CHECKS: [(&str, Check); crate::events::SECOND_LOOKS.len()] = [
 ];
 
 /// A self-check that a program has put into its own evidence.
-const OTHER_SELF_CHECK: Check = Check::safety(10, "self-check");
+const OTHER_SELF_CHECK: Check = Check::safety(Invariant::Agreement, "self-check");
 
-pub(super) fn check(evidence: &Observed, story: &Story<'_>, found: &mut Ledger) {
+pub(super) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Ledger) {
     let processes = processes(evidence);
     for process in &processes {
         log::check(evidence, process, found);
@@ -125,7 +125,7 @@ pub(super) struct Process<'a> {
 }
 
 /// The steps of each process, in the order of the nodes.
-fn processes(evidence: &Observed) -> Vec<Process<'_>> {
+fn processes(evidence: &Evidence) -> Vec<Process<'_>> {
     let mut of_nodes: BTreeMap<NodeNo, Vec<&Step>> = BTreeMap::new();
     for step in &evidence.steps {
         of_nodes.entry(step.node).or_default().push(step);
@@ -159,7 +159,7 @@ pub(super) fn report<'a>(
     check: Check,
     at: impl Into<Moment>,
     words: &str,
-) -> &'a mut Found {
+) -> &'a mut Violation {
     let Moment(node, at_ns) = at.into();
     found.report_at(check, at_ns, format!("{node} {words}, at {}.", seconds(at_ns)))
 }
@@ -202,7 +202,7 @@ impl<K: Ord + Copy> Times<K> {
 
 impl Times<(u64, NodeNo)> {
     /// When home replicas stored keys, by token and node.
-    pub(super) fn of_copies(evidence: &Observed) -> Self {
+    pub(super) fn of_copies(evidence: &Evidence) -> Self {
         let copies = evidence.kept.iter().flatten().filter(|kept| !kept.hinted);
         Self::new(copies.map(|kept| ((evidence.protocol.token(kept.key), kept.node), kept.at_ns)))
     }
@@ -210,7 +210,7 @@ impl Times<(u64, NodeNo)> {
 
 /// The faults at some moment of this time, without those that excuse nothing.
 pub(super) fn faults(
-    evidence: &Observed,
+    evidence: &Evidence,
     from_ns: u64,
     to_ns: u64,
 ) -> impl Iterator<Item = &Disturbance> {
@@ -219,13 +219,13 @@ pub(super) fn faults(
 }
 
 /// True if `node` may have been unable to store anything at some moment of this time.
-pub(super) fn is_impaired(evidence: &Observed, node: NodeNo, from_ns: u64, to_ns: u64) -> bool {
+pub(super) fn is_impaired(evidence: &Evidence, node: NodeNo, from_ns: u64, to_ns: u64) -> bool {
     let mut own = evidence.disturbances.iter().filter(|d| d.fault.hits(node.into()));
     own.any(|d| d.start_ns <= to_ns && from_ns <= recovered_ns(evidence, node, d))
 }
 
 /// When `node` has got over its `fault`. It retries its log and looks for room only while it runs.
-pub(super) fn recovered_ns(evidence: &Observed, node: NodeNo, fault: &Disturbance) -> u64 {
+pub(super) fn recovered_ns(evidence: &Evidence, node: NodeNo, fault: &Disturbance) -> u64 {
     if fault.fault.what != Effect::DiskTrouble {
         return fault.end_ns;
     }
@@ -234,12 +234,12 @@ pub(super) fn recovered_ns(evidence: &Observed, node: NodeNo, fault: &Disturbanc
 }
 
 /// True if the run may have ended before this time.
-pub(super) fn ends_before(evidence: &Observed, at_ns: u64) -> bool {
+pub(super) fn ends_before(evidence: &Evidence, at_ns: u64) -> bool {
     evidence.membership.as_ref().is_none_or(|membership| membership.end_ns <= at_ns)
 }
 
 /// The longest delay of an undisturbed packet between two nodes.
-pub(super) fn delay_ns(evidence: &Observed, one: NodeNo, other: NodeNo) -> u64 {
+pub(super) fn delay_ns(evidence: &Evidence, one: NodeNo, other: NodeNo) -> u64 {
     match &evidence.network.layout {
         Some(layout) => layout.delay_ns(one.into(), other.into()),
         // That bound allows 20 delays.

@@ -1,8 +1,8 @@
 //! Which home replicas of a key stay where they are during a step, and which ones move.
 
+use crate::history::Evidence;
 use crate::history::{KeyIndex, Ring};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::oracle::knowledge::disaster;
 
 /// The home replicas of a key, in all rings that a node may have used in some time.
@@ -22,7 +22,7 @@ pub(crate) struct Placement {
 
 impl Placement {
     pub(crate) fn of(
-        evidence: &Observed,
+        evidence: &Evidence,
         key: KeyIndex,
         node: NodeNo,
         (from_ns, to_ns): (u64, u64),
@@ -54,7 +54,7 @@ impl Placement {
 
     /// The fixed replicas, in the groups that `node` deals with: each one of its own datacenter
     /// alone, and those of each remote datacenter together.
-    pub(crate) fn peers(&self, evidence: &Observed, node: NodeNo) -> Vec<Peers> {
+    pub(crate) fn peers(&self, evidence: &Evidence, node: NodeNo) -> Vec<Peers> {
         let of = |node: &NodeNo| datacenter(evidence, *node);
         let others = self.fixed.iter().filter(|home| **home != node);
         let (local, mut remote): (Vec<NodeNo>, Vec<NodeNo>) =
@@ -74,19 +74,19 @@ pub(crate) enum Peers {
 }
 
 /// The datacenter of `node`; `None`: there is only one.
-pub(crate) fn datacenter(evidence: &Observed, node: NodeNo) -> Option<u32> {
+pub(crate) fn datacenter(evidence: &Evidence, node: NodeNo) -> Option<u32> {
     evidence.datacenters.get(node.index()).copied()
 }
 
 /// The number of the oldest ring that `node` may have at this time.
-pub(crate) fn ring_of(evidence: &Observed, node: NodeNo, at_ns: u64) -> u64 {
+pub(crate) fn ring_of(evidence: &Evidence, node: NodeNo, at_ns: u64) -> u64 {
     let mut own = evidence.rings.taken.iter().filter(|t| t.node == node && t.at_ns < at_ns);
     own.rfind(|taken| !evidence.has_forgotten(node, taken.at_ns, at_ns))
         .map_or(0, |taken| taken.number)
 }
 
 /// The number of the newest ring of any node at this time.
-pub(crate) fn newest(evidence: &Observed, at_ns: u64) -> u64 {
+pub(crate) fn newest(evidence: &Evidence, at_ns: u64) -> u64 {
     let taken = evidence.rings.taken.iter().filter(|taken| taken.at_ns <= at_ns);
     taken.map(|taken| taken.number).max().unwrap_or(0)
 }
@@ -94,7 +94,7 @@ pub(crate) fn newest(evidence: &Observed, at_ns: u64) -> u64 {
 /// The rings from `oldest` to `newest`. The harness samples rings, so it may have missed these two:
 /// then their neighbours are included. Empty: it saw no ring that is new enough, or none that is
 /// old enough, as after an autojoin while the cluster started.
-fn between(evidence: &Observed, oldest: u64, newest: u64) -> &[Ring] {
+fn between(evidence: &Evidence, oldest: u64, newest: u64) -> &[Ring] {
     let seen = &evidence.rings.seen;
     let first = seen.iter().rposition(|ring| ring.number <= oldest.max(1));
     let last = seen.iter().position(|ring| ring.number >= newest);

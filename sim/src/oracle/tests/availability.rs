@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::notation::{MS, parse};
+use crate::history::Evidence;
 use crate::history::{KeyIndex, OpId, Ring, RingTaken};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::network::{Incident, Layout};
 use crate::observed::registers::{Asked, Got, Request};
-use crate::oracle::judge_observed;
+use crate::oracle::judge;
 use crate::plan::contract::Contract;
 use crate::plan::deadlines::Deadline;
 use crate::plan::incidents::{self, Failure};
@@ -21,10 +21,10 @@ const UNMARKED: &str = "unmarked";
 /// A traced history with timeouts of 1 s. n1 to n3 are home replicas, n4 and n5 fallbacks, and n6
 /// is a proxy. Links take 1 ms. The first 30 s are marked.
 #[derive(Clone)]
-pub(super) struct Run(pub(super) Observed);
+pub(super) struct Run(pub(super) Evidence);
 
 pub(super) fn run(text: &str) -> Run {
-    let mut observed = Observed::from(parse(text));
+    let mut observed = parse(text);
     observed.history.ops.iter_mut().for_each(|op| op.asked.timeout_ns = 1_000 * MS);
     observed.history.keys.iter_mut().for_each(|key| key.fallbacks = vec![NodeNo(4), NodeNo(5)]);
     let planned =
@@ -73,7 +73,7 @@ fn link(ms: u64) -> Link {
 }
 
 impl Run {
-    fn with(mut self, change: impl FnOnce(&mut Observed)) -> Self {
+    fn with(mut self, change: impl FnOnce(&mut Evidence)) -> Self {
         change(&mut self.0);
         self
     }
@@ -126,7 +126,7 @@ impl Run {
 
     /// [`VIOLATION`], else the reason of an exemption, else [`CHECKED`].
     fn verdict(&self, name: &str) -> &'static str {
-        let (ledger, _) = judge_observed(&self.0).unwrap();
+        let (ledger, _) = judge(&self.0).unwrap();
         if ledger.violations.iter().any(|found| found.check.name == name) {
             return VIOLATION;
         }
@@ -285,7 +285,7 @@ fn a_deadline_has_only_the_parts_that_its_request_needs() {
 #[test]
 fn a_register_works_with_a_majority_and_soon_gives_up_on_a_silent_replica() {
     let read = |start_ms: u64, end_ms: u64| {
-        run("").with(|Observed { registers, terms, .. }| {
+        run("").with(|Evidence { registers, terms, .. }| {
             (registers.homes, registers.timeout_ns) =
                 (vec![NodeNo::first(3).collect()], 1_000 * MS);
             let (client, node, start_ns, end_ns) =

@@ -3,9 +3,9 @@
 use super::data::verdict;
 use super::notation::{MS, during, node};
 use super::{availability, membership};
+use crate::history::Evidence;
 use crate::history::{Disturbance, Effect, HintChange, HintNote, Hints, KeyIndex, Removed};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::core::{Awaited, Core, Missed, Wait};
 use crate::observed::network::Incident;
 use crate::observed::protocol::{Note, Noted};
@@ -13,7 +13,7 @@ use crate::observed::registers::RegisterStep;
 use crate::plan::incidents::{self, Failure};
 
 /// n3 is paused from 5 s to 9 s. Gossip has an interval of 100 ms, and links take 1 ms.
-fn phase(beliefs: &str, faults: &[Disturbance]) -> Observed {
+fn phase(beliefs: &str, faults: &[Disturbance]) -> Evidence {
     let mut run = availability::run("").0;
     run.membership = membership::cluster(3, &[], beliefs).membership;
     let members = run.membership.as_mut().unwrap();
@@ -33,7 +33,7 @@ fn note(at_ms: u64, node: u32, what: Noted) -> Note {
 }
 
 /// A wait of 500 ms from 9 s on, for something that was last seen undone at `undone_ms`.
-fn waiting(what: Awaited, undone_ms: u64) -> Observed {
+fn waiting(what: Awaited, undone_ms: u64) -> Evidence {
     let mut run = phase("", &[]);
     let core = run.core.as_mut().unwrap();
     let (nodes, undone) = (core.nodes.clone(), Some((undone_ms * MS, Default::default())));

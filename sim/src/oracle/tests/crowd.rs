@@ -3,7 +3,6 @@
 use super::data::verdict;
 use super::notation::parse;
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::crowd::Request;
 
 #[test]
@@ -15,7 +14,7 @@ fn a_request_ends_in_its_window_with_its_status() {
         (404, 21, "violation"),
         (304, 15, "violation"),
     ] {
-        let (mut run, what, node) = (Observed::from(parse("")), String::new(), NodeNo(1));
+        let (mut run, what, node) = (parse(""), String::new(), NodeNo(1));
         run.crowd.push(Request { what, node, wanted: &[404], status, end_ns, window_ns: (10, 20) });
         assert_eq!(verdict(&run, "crowd"), expected, "{status} at {end_ns}");
     }

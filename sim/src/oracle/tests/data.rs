@@ -1,23 +1,23 @@
 //! Both sides of each exemption that rests on clocks, fallbacks or lost data.
 
 use super::notation::{MS, during, node, parse};
+use crate::history::Evidence;
 use crate::history::{Effect, Held, Kept, KeyIndex, Removed, Ring, RingTaken, ValueId, Written};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::data::{Clock, Notes, Spread};
-use crate::oracle::judge_observed;
+use crate::oracle::judge;
 
 /// A history of five nodes with correct clocks, in which no fallback replied.
-fn observed(text: &str) -> Observed {
-    let mut observed = Observed::from(parse(text));
+fn observed(text: &str) -> Evidence {
+    let mut observed = parse(text);
     observed.data.clocks = vec![Clock::default(); 5];
     observed.data.fallback_replies = Some(Notes::default());
     observed
 }
 
 /// "violation", or the exemption of a case of the check `name`, or "ok", or "no case".
-pub(super) fn verdict(observed: &Observed, name: &str) -> &'static str {
-    let (ledger, _) = judge_observed(observed).unwrap();
+pub(super) fn verdict(observed: &Evidence, name: &str) -> &'static str {
+    let (ledger, _) = judge(observed).unwrap();
     if ledger.violations.iter().any(|found| found.check.name == name) {
         return "violation";
     } else if ledger.late.keys().any(|check| check.name == name) {
@@ -34,7 +34,7 @@ fn minted(value: u64, node: u32, at_ms: u64) -> Written {
 }
 
 /// n1 and n2 ack a write at 110 ms. A read at 600 ms misses it, and so does the final read.
-fn missed(faults: &[(u64, Effect, u32)]) -> Observed {
+fn missed(faults: &[(u64, Effect, u32)]) -> Evidence {
     let mut run = observed(
         "a: put 1 @100-110 => acked \n b: get @600-610 => none \n z: final @900-910 => none",
     );
@@ -273,7 +273,7 @@ fn a_hinted_ack_exempts_no_read_once_enough_replicas_have_the_write() {
 
 /// A `read` that misses an acked write. It took the reply of `replica` alone at `reply_ms`. The
 /// node n3 is removed, and learns of that at 700 ms.
-fn read_beside_a_removed_node(read: &str, replica: u32, reply_ms: u64) -> Observed {
+fn read_beside_a_removed_node(read: &str, replica: u32, reply_ms: u64) -> Evidence {
     let mut run =
         observed(&format!("a: put 1 w3 @100-110 => acked \n b: get {read} @600-610 => none"));
     let owners = [1, 2, 4].map(NodeNo).to_vec();

@@ -4,8 +4,8 @@ use super::data::verdict;
 use super::notation::{during, node, parse};
 use crate::events::node::Promise;
 use crate::history::Effect;
+use crate::history::Evidence;
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::engines::Step::{Compared, Damaged, Logged, Replaced, Rotted, Started};
 use crate::observed::engines::{Entry, Step};
 
@@ -24,8 +24,8 @@ fn read(digest: u64, after: u64) -> Step {
 }
 
 /// The objects 1, 2 and 3 are written in the batches 1, 2 and 3, of which two are durable.
-fn run(steps: &[Step]) -> Observed {
-    let mut run = Observed::from(parse(""));
+fn run(steps: &[Step]) -> Evidence {
+    let mut run = parse("");
     let steps = [&[write(1), write(2), Logged(2), write(3)], steps].concat();
     run.engines.insert(NodeNo(1), steps.into_iter().map(|step| (0, step)).collect());
     run
@@ -93,7 +93,7 @@ fn a_node_relies_only_on_what_is_durable() {
 
 #[test]
 fn each_ack_needs_a_write_to_an_engine_during_its_request() {
-    let mut run = Observed::from(parse("a: put 1 => acked 2/2 \n z: final => 1"));
+    let mut run = parse("a: put 1 => acked 2/2 \n z: final => 1");
     let end_ns = run.history.ops[0].end_ns;
     let written = Step::Written { entry: Entry { token: 0, ..entry(1) }, batch: 1 };
     run.engines.insert(NodeNo(1), vec![(end_ns, written); 2]);

@@ -7,7 +7,6 @@ use crate::history::{
     KeyIndex, Listed, Membership, Process, View,
 };
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::protocol::Record;
 
 const NONE: [u8; 0] = [];
@@ -351,7 +350,7 @@ fn old_hints_excuse_no_lost_write() {
 fn an_old_goodbye_counts_only_until_the_observer_has_the_new_record() {
     for (observer, known_ms, is_wrong) in [(1, 299, true), (1, 300, false), (2, 290, false)] {
         let processes = [(3, 0, Some(50)), (3, 100, None)];
-        let mut run = Observed::from(cluster(3, &processes, "1>3:stopped@300"));
+        let mut run = cluster(3, &processes, "1>3:stopped@300");
         run.membership.as_mut().unwrap().processes[0].end = Some((50 * MS, Ending::Exit));
         run.disturbances = vec![during(40, 100, Effect::Down.on(node(3)))];
         let (observer, subject, start_ns) = (NodeNo(observer), NodeNo(3), Some(100 * MS));

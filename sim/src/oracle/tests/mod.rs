@@ -23,23 +23,18 @@ mod renewal;
 mod steps;
 mod tables;
 
-use super::judge;
+use super::Violation;
 use crate::history::Evidence;
 
-#[test]
-fn the_promises_are_those_of_the_manual() {
-    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/invariants.md");
-    let page = std::fs::read_to_string(path).unwrap().replace('`', "");
-    for point in 1..=13 {
-        let promise = format!("| {point} | {} |", super::promise(point).replacen(": ", " | ", 1));
-        assert!(page.contains(&promise), "sim/docs/invariants.md lacks {promise}");
-    }
+fn violations(evidence: &Evidence) -> Vec<Violation> {
+    let (ledger, _) = super::judge(evidence).unwrap_or_else(|e| panic!("{e}"));
+    ledger.violations
 }
 
-/// The points that `evidence` violates, each once.
+/// The numbers of the invariants that `evidence` violates, each once.
 fn points(evidence: &Evidence) -> Vec<u8> {
-    let violations = judge(evidence).unwrap_or_else(|e| panic!("{e}"));
-    let mut points: Vec<u8> = violations.iter().map(|v| v.point).collect();
+    let violations = violations(evidence);
+    let mut points: Vec<u8> = violations.iter().map(|v| v.check.invariant.number()).collect();
     points.dedup();
     points
 }

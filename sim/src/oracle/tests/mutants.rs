@@ -76,7 +76,7 @@ const MUTANTS: [Mutant; 18] = [
 fn a_store_that_keeps_its_promises_is_never_accused() {
     for seed in 0..300 {
         let evidence = Model::run(seed, None);
-        let found = super::judge(&evidence).unwrap_or_else(|e| panic!("seed {seed}: {e}"));
+        let found = super::violations(&evidence);
         assert!(found.is_empty(), "seed {seed}: {found:#?}");
     }
 }

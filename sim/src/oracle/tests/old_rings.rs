@@ -3,13 +3,13 @@
 use super::data::verdict;
 use super::notation::{MS, during, node};
 use super::{availability, membership};
+use crate::history::Evidence;
 use crate::history::{Cleared, Effect, Held, Hints, KeyIndex, Removed, Ring, RingTaken};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::protocol::{Note, Noted};
 
 /// At 50 ms, the nodes `informed` take a ring in which n4 and n5 replace n1 and n3.
-fn changed(requests: &str, informed: &[u32]) -> Observed {
+fn changed(requests: &str, informed: &[u32]) -> Evidence {
     let mut run = availability::run(requests).0;
     let ring = |number, homes: [u32; 3]| Ring {
         number,
@@ -133,7 +133,7 @@ fn a_node_listens_before_it_builds_the_first_ring() {
     }
 }
 
-fn gossiping(notes: Vec<Note>) -> Observed {
+fn gossiping(notes: Vec<Note>) -> Evidence {
     let mut run = changed("", &[2]);
     run.membership = membership::cluster(3, &[], "").membership;
     run.membership.as_mut().unwrap().interval_ns = 1_000 * MS;

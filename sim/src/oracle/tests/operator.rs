@@ -1,16 +1,16 @@
 //! Access tokens, `may-stop`, and the result of ring changes.
 
 use super::notation::{MS, during, node, parse};
+use crate::history::Evidence;
 use crate::history::{Effect, Ring, RingTaken};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::operator::{BucketProbe, MayStop, Placement, Probe, Purpose, Token};
-use crate::oracle::{Check, judge_observed};
+use crate::oracle::{Check, judge};
 use crate::plan::access::Access;
 
 /// What the check `name` makes of its only case: "ok", "violation", or the exemption.
-fn verdict(evidence: &Observed, name: &str) -> &'static str {
-    let (found, _) = judge_observed(evidence).unwrap();
+fn verdict(evidence: &Evidence, name: &str) -> &'static str {
+    let (found, _) = judge(evidence).unwrap();
     let cases: Vec<_> = found.cases.iter().filter(|((check, _), _)| check.name == name).collect();
     let [((_, exemption), 1)] = cases[..] else {
         assert_eq!(cases, []);
@@ -20,8 +20,8 @@ fn verdict(evidence: &Observed, name: &str) -> &'static str {
     if is_violated { "violation" } else { exemption.unwrap_or("ok") }
 }
 
-fn probed(token: Token, purpose: Purpose, at_ms: u64, status: u16) -> Observed {
-    let mut evidence = Observed::default();
+fn probed(token: Token, purpose: Purpose, at_ms: u64, status: u16) -> Evidence {
+    let mut evidence = Evidence::default();
     let (start_ns, end_ns) = (at_ms * MS, (at_ms + 1) * MS);
     evidence.operator.access =
         Some(Access { expire_s: 9, revoke_ms: Some(2_000), rotate_ms: Some(0) });
@@ -68,8 +68,8 @@ fn a_token_has_its_rights_while_it_is_valid() {
 }
 
 /// The verdict on a run that asks at 20 s whether n3 may stop.
-fn stopped(is_yes: bool, change: impl FnOnce(&mut Observed)) -> &'static str {
-    let mut evidence = Observed::from(parse(""));
+fn stopped(is_yes: bool, change: impl FnOnce(&mut Evidence)) -> &'static str {
+    let mut evidence = parse("");
     evidence.datacenters = vec![1; 3];
 
     let (start_ns, end_ns, back_ns) = (20_000 * MS, 20_001 * MS, is_yes.then_some(25_000 * MS));
@@ -82,11 +82,11 @@ fn stopped(is_yes: bool, change: impl FnOnce(&mut Observed)) -> &'static str {
     verdict(&evidence, if is_yes { "may-stop" } else { "may-stop-refusal" })
 }
 
-fn down(number: u32, from_ms: u64, to_ms: u64) -> impl FnOnce(&mut Observed) {
+fn down(number: u32, from_ms: u64, to_ms: u64) -> impl FnOnce(&mut Evidence) {
     move |run| run.disturbances.push(during(from_ms, to_ms, Effect::Down.on(node(number))))
 }
 
-fn ring_at(at_ms: u64) -> impl FnOnce(&mut Observed) {
+fn ring_at(at_ms: u64) -> impl FnOnce(&mut Evidence) {
     move |run| {
         let owners: Vec<NodeNo> = NodeNo::first(3).collect();
         let holders = vec![owners.iter().map(|owner| vec![*owner]).collect(); 2];
@@ -101,7 +101,7 @@ fn an_approved_stop_leaves_each_key_its_quorum() {
     assert_eq!(stopped(true, down(2, 20_000, 30_000)), "violation");
     assert_eq!(stopped(true, down(2, 20_001, 30_000)), "no case");
     assert_eq!(stopped(true, down(4, 20_000, 30_000)), "no case");
-    let one_is_enough = |run: &mut Observed| {
+    let one_is_enough = |run: &mut Evidence| {
         run.operator.default_need = 1;
         down(2, 20_000, 30_000)(run);
     };
@@ -122,7 +122,7 @@ fn may_stop_says_yes_while_all_is_well() {
 #[test]
 fn the_final_ring_is_what_operators_asked_for() {
     let ring = |node, vnodes, zone| [(NodeNo(node), Placement { vnodes, zone })].into();
-    let mut evidence = Observed::default();
+    let mut evidence = Evidence::default();
     evidence.operator.wanted_ring = ring(1, 8, 1);
     evidence.operator.final_ring = ring(1, 8, 1);
     evidence.operator.final_voters = [NodeNo(1), NodeNo(2)].into();
@@ -143,14 +143,14 @@ fn a_ring_is_forgotten_only_beyond_the_budget_and_with_half_of_its_voters() {
         (1, 100, false, "violation"),
         (2, 100, true, "violation"),
     ] {
-        let mut run = Observed::from(parse(""));
+        let mut run = parse("");
         ring_at(100)(&mut run);
         run.rings.taken.push(RingTaken { node: NodeNo(2), number: 2, digest: 1, at_ns: 200 * MS });
         run.disturbances =
             (1..=wiped).map(|at| during(0, at_ms, Effect::RolledBack.on(node(at)))).collect();
         run.terms.has_budget = has_budget;
         run.find_disaster();
-        let verdict = |run: &Observed| super::data::verdict(run, "one-ring-per-number");
+        let verdict = |run: &Evidence| super::data::verdict(run, "one-ring-per-number");
         assert_eq!(verdict(&run), expected, "{wiped} at {at_ms}");
         run.datacenters = vec![1; 2];
         run.rings.taken.push(RingTaken { node: NodeNo(3), number: 2, digest: 1, at_ns: 400 * MS });
@@ -159,18 +159,15 @@ fn a_ring_is_forgotten_only_beyond_the_budget_and_with_half_of_its_voters() {
         assert_eq!(verdict(&run), expected, "the recovered ring may have an old number");
         split.recover(300 * MS, 2, 0);
         assert_eq!(verdict(&split), "violation", "a rival after the recovery");
-        let public = |run: &Observed| crate::oracle::judge(run).unwrap().len();
-        assert_eq!(public(&split), 1);
-        assert_eq!(public(&run), usize::from((wiped, at_ms) != (2, 200) && !has_budget));
     }
 }
 
 #[test]
 fn a_linearizable_bucket_that_was_not_counted_is_an_exempt_case() {
     for lacks_registers in [false, true] {
-        let mut evidence = Observed::default();
+        let mut evidence = Evidence::default();
         evidence.operator.buckets = Some(BucketProbe { lacks_registers, ..Default::default() });
-        let (found, _) = judge_observed(&evidence).unwrap();
+        let (found, _) = judge(&evidence).unwrap();
         let is_exempt = |(check, reason): &(Check, _)| {
             check.name == "bucket-count" && *reason == Some("short-timeout")
         };

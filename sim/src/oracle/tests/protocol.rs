@@ -1,24 +1,24 @@
 //! The step checks by name: each violation, and both sides of each exemption.
 
 use super::notation::{MS, during, node, parse};
+use crate::history::Evidence;
 use crate::history::{
     Belief, Cleared, Did, Effect, Ending, Health, Held, HintChange, HintNote, Kept, KeyIndex,
     Membership, Process, Removed, Ring, RingTaken, Step, Written,
 };
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::network::Incident;
 use crate::observed::protocol::{Note, Noted, Probe};
 use crate::observed::witness::Fact;
-use crate::oracle::judge_observed;
+use crate::oracle::judge;
 
 const KEY: KeyIndex = KeyIndex(0);
 const FAILS: &str = "fails";
 const PASSES: &str = "passes";
 
 /// Five nodes in one datacenter. The home replicas are n1, n2 and n3.
-fn cluster() -> Observed {
-    let mut observed = Observed::from(parse(""));
+fn cluster() -> Evidence {
+    let mut observed = parse("");
     observed.membership = Some(Membership { end_ns: 99_000 * MS, ..Membership::default() });
     observed.kept = Some(Vec::new());
     observed.datacenters = vec![1; 5];
@@ -26,7 +26,7 @@ fn cluster() -> Observed {
 }
 
 /// n1 does these steps, one every 10 ms from 20 s on.
-fn stepping(steps: &[Did]) -> Observed {
+fn stepping(steps: &[Did]) -> Evidence {
     let step = |(at, what): (u64, &Did)| Step { at_ns: at * 10 * MS, node: NodeNo(1), what: *what };
     let mut observed = cluster();
     observed.steps = (2_000..).zip(steps).map(step).collect();
@@ -34,14 +34,14 @@ fn stepping(steps: &[Did]) -> Observed {
 }
 
 /// Adds notes of n1, one a millisecond from 20.001 s on.
-fn noting(mut observed: Observed, notes: &[Noted]) -> Observed {
+fn noting(mut observed: Evidence, notes: &[Noted]) -> Evidence {
     let note = |(at, what): (u64, &Noted)| Note { at_ns: at * MS, node: NodeNo(1), what: *what };
     observed.protocol.notes = (20_001..).zip(notes).map(note).collect();
     observed
 }
 
 /// The replica of `home` moves to n4 in this time.
-fn moving(mut observed: Observed, home: u32, from_ms: u64, to_ms: u64) -> Observed {
+fn moving(mut observed: Evidence, home: u32, from_ms: u64, to_ms: u64) -> Evidence {
     for (number, at_ms, nodes) in [(1, 0, &[home][..]), (2, from_ms, &[4, home]), (3, to_ms, &[4])]
     {
         let mut table: Vec<_> = NodeNo::first(3).map(|node| vec![node]).collect();
@@ -58,20 +58,20 @@ fn moving(mut observed: Observed, home: u32, from_ms: u64, to_ms: u64) -> Observ
     observed
 }
 
-fn faulty(mut observed: Observed, what: Effect, at: u32, until_ms: u64) -> Observed {
+fn faulty(mut observed: Evidence, what: Effect, at: u32, until_ms: u64) -> Evidence {
     observed.disturbances.push(during(0, until_ms, what.on(node(at))));
     observed
 }
 
-fn keeping(mut observed: Observed, at: u32) -> Observed {
+fn keeping(mut observed: Evidence, at: u32) -> Evidence {
     let kept = Kept { key: KEY, node: NodeNo(at), at_ns: 20_001 * MS, hinted: false };
     observed.kept.as_mut().unwrap().push(kept);
     observed
 }
 
 /// [`FAILS`], or else an exemption that the check counted, or else [`PASSES`].
-fn verdict(name: &str, observed: &Observed) -> &'static str {
-    let (ledger, _) = judge_observed(observed).unwrap();
+fn verdict(name: &str, observed: &Evidence) -> &'static str {
+    let (ledger, _) = judge(observed).unwrap();
     if ledger.violations.iter().any(|found| found.check.name == name) {
         assert!(ledger.cases_of(name, None) > 0, "{name} fails in a case that it did not count");
         return FAILS;
@@ -196,7 +196,7 @@ fn a_copy_is_compared_with_each_datacenter_and_after_the_last_damage() {
 
 #[test]
 fn hints_are_delivered_with_several_datacenters_too() {
-    let judge = |mut observed: Observed| {
+    let judge = |mut observed: Evidence| {
         observed.datacenters = vec![1, 1, 2];
         verdict("deliver-before-drop", &observed)
     };
@@ -385,7 +385,7 @@ fn a_check_has_the_class_of_its_violation() {
         Probe::Trees { node: NodeNo(1), wrong: Some(3) },
         Probe::Trees { node: NodeNo(2), wrong: None },
     ];
-    let (ledger, _) = judge_observed(&observed).unwrap();
+    let (ledger, _) = judge(&observed).unwrap();
     let found: Vec<_> =
         ledger.violations.iter().map(|one| (one.check.name, one.check.is_liveness)).collect();
     assert_eq!(
@@ -446,7 +446,7 @@ fn a_replica_is_retired_only_if_the_ring_of_its_holder_lacks_it() {
 }
 
 /// n1 stops from 1 s to 1.5 s. It has met the others at 100 ms, and they note no goodbye.
-fn unheard_stop(isolated_until_ms: u64) -> Observed {
+fn unheard_stop(isolated_until_ms: u64) -> Evidence {
     let mut observed = faulty(stepping(&[Did::Start]), Effect::Isolated, 1, isolated_until_ms);
     observed
         .disturbances

@@ -3,7 +3,7 @@
 use super::notation::{MS, parse};
 use super::points;
 use crate::history::{KeyIndex, Pruned};
-use crate::oracle::judge_counting;
+use crate::oracle::judge;
 
 /// The points that `text` violates, and the accusations that pruning excused. Each entry of
 /// `dropped` is the time at which an actor was dropped, and the times at which it had minted.
@@ -19,7 +19,7 @@ fn judged(text: &str, dropped: &[(u64, &[u64])]) -> (Vec<u8>, u64) {
     evidence.minted = minted.map(|ms| (KeyIndex(0), ms * MS)).collect();
     evidence.minted.push((KeyIndex(0), 125 * MS));
     evidence.minted.sort_unstable();
-    let (_, excused) = judge_counting(&evidence).expect("evidence");
+    let (_, excused) = judge(&evidence).expect("evidence");
     (points(&evidence), excused.false_siblings)
 }
 

@@ -8,9 +8,8 @@ use crate::history::{
     Membership, Process, Step, ValueId, Vote, Written,
 };
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::network::Incident;
-use crate::oracle::judge_observed;
+use crate::oracle::judge;
 
 const NONE: [u8; 0] = [];
 const KEY: KeyIndex = KeyIndex(0);
@@ -183,7 +182,7 @@ fn a_node_notices_its_pauses_and_what_it_has_just_heard() {
 fn a_process_that_is_starting_need_not_notice_a_pause() {
     // Gossip must have run for two intervals when the pause begins.
     for (starting_ms, is_exempt) in [(200, true), (199, false)] {
-        let mut evidence = Observed::from(with(&[(2, Did::NoticePause)]));
+        let mut evidence = with(&[(2, Did::NoticePause)]);
         evidence.membership = Some(Membership {
             processes: [1, 2].map(|n| Process { node: NodeNo(n), start_ns: 0, end: None }).into(),
             members: 2,
@@ -194,7 +193,7 @@ fn a_process_that_is_starting_need_not_notice_a_pause() {
         });
         evidence.disturbances = vec![during(400, 999, Effect::Paused.on(node(1)))];
         evidence.network.add(Incident::Starting(NodeNo(1)), 0, starting_ms * MS);
-        let (found, _) = judge_observed(&evidence).unwrap();
+        let (found, _) = judge(&evidence).unwrap();
         assert_eq!(found.violations.is_empty(), is_exempt);
         assert_eq!(found.cases_of("own-pause-noticed", Some("node-fault")), u64::from(is_exempt));
     }

@@ -1,7 +1,7 @@
 //! Hand-written histories for points 1, 2, 4, 5, 6 and 11, with what must be said of each.
 
 use super::notation::{client, during, node, parse};
-use super::points;
+use super::{points, violations};
 use crate::history::Effect;
 use crate::oracle::{Malformed, judge};
 
@@ -13,7 +13,7 @@ fn run(rows: &[Row]) {
         let mut evidence = parse(text);
         // These tables are not about availability: a bad client excuses each failure.
         evidence.disturbances = vec![during(0, 10_000, Effect::Paused.on(client(1)))];
-        let found = judge(&evidence).unwrap_or_else(|e| panic!("{name}: {e}"));
+        let found = violations(&evidence);
         assert_eq!(points(&evidence), *expected, "{name}: {found:#?}");
         for violation in found {
             assert!(!violation.explanation.is_empty(), "{name}");
@@ -525,7 +525,7 @@ fn a_violation_tells_its_story() {
         "a: put 1 => acked \n b: get c2 => 1 \n n: put 9 => acked 2/2 \n c: put 2 c2 n3 from b => acked
          z: final => 2",
     );
-    let found = judge(&evidence).unwrap();
+    let found = violations(&evidence);
     let text = format!("{}\n{}", found[0].explanation, found[0].story.join("\n"));
     insta::assert_snapshot!(text, @r"
     key b/k0: the acked write #2 (v9) is lost. The final read #4 of all home replicas shows v2: the write is not among that, and no request behind it had a token that could cover the write; no read ever showed it. No machine lost its power after it began.

@@ -22,11 +22,11 @@ use super::super::timeline::Timeline;
 use super::replica::{Data, Replica};
 use super::session::Message;
 use crate::dice::{Dice, Die};
-use crate::oracle::Check;
+use crate::oracle::{Check, Invariant};
 use crate::plan::protocol::ProtocolPlan;
 
 /// A copy counts as verified only when it has all that the live replicas had at its loss.
-const COMPARE_BEFORE_VERIFY: Check = Check::safety(6, "compare-before-verify");
+const COMPARE_BEFORE_VERIFY: Check = Check::safety(Invariant::StaleRead, "compare-before-verify");
 
 const SESSIONS_MAX: usize = 4;
 const LOOK_MAX: Duration = Duration::from_secs(1);

@@ -16,27 +16,27 @@ use self::session::ASK_TIMEOUT;
 use super::journal::{Journal, Topic};
 use super::{Episode, name};
 use crate::dice::Die;
-use crate::oracle::Check;
+use crate::oracle::{Check, Invariant};
 use crate::plan::protocol::ProtocolPlan;
 
 /// Live replicas are equal within a period plus 3 s, or three times that across datacenters.
-const REPAIR_TIME: Check = Check::liveness(3, "repair-time");
+const REPAIR_TIME: Check = Check::liveness(Invariant::Convergence, "repair-time");
 
 /// In the end, each replica has exactly what was written and not collected.
-const CONVERGENCE: Check = Check::safety(3, "convergence");
+const CONVERGENCE: Check = Check::safety(Invariant::Convergence, "convergence");
 
 /// Each Merkle tree matches its data.
-const HASH_TREES: Check = Check::safety(3, "hash-trees");
+const HASH_TREES: Check = Check::safety(Invariant::Convergence, "hash-trees");
 
 /// A copy is verified, filled or repaired on request within 10 s, whatever the period is.
-const URGENT_REPAIR: Check = Check::liveness(3, "urgent-repair");
+const URGENT_REPAIR: Check = Check::liveness(Invariant::Convergence, "urgent-repair");
 
 /// A node that reports a fill or a requested repair as done has all that its partners had.
-const REPAIR_DONE: Check = Check::safety(3, "repair-done");
+const REPAIR_DONE: Check = Check::safety(Invariant::Convergence, "repair-done");
 
 /// At rest, two replicas in a datacenter compare their roots once or twice in a period, and
 /// exchange nothing.
-const REPAIR_TRAFFIC: Check = Check::safety(12, "repair-traffic");
+const REPAIR_TRAFFIC: Check = Check::safety(Invariant::Bounds, "repair-traffic");
 
 const URGENT: Duration = Duration::from_secs(10);
 

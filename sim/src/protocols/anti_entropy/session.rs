@@ -19,14 +19,14 @@ use super::super::journal::Topic;
 use super::super::name;
 use super::cluster::{Cluster, Event};
 use super::replica::Data;
-use crate::oracle::Check;
+use crate::oracle::{Check, Invariant};
 
 /// After an exchange that skips nothing, each verified side has all that the other had before.
-const EXCHANGE_COMPLETE: Check = Check::safety(3, "exchange-complete");
+const EXCHANGE_COMPLETE: Check = Check::safety(Invariant::Convergence, "exchange-complete");
 
 /// Each message can be read and fits its question, and an exchange needs few for each key. It
 /// sends only objects that differ.
-const EXCHANGE_MESSAGES: Check = Check::safety(3, "exchange-messages");
+const EXCHANGE_MESSAGES: Check = Check::safety(Invariant::Convergence, "exchange-messages");
 
 pub(super) const ASK_TIMEOUT: Duration = Duration::from_secs(5);
 

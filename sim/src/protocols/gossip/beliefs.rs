@@ -7,13 +7,13 @@ use starling::domain::membership::{Event, Health, Machine};
 use super::super::journal::{Journal, Topic};
 use super::super::name;
 use super::net::Net;
-use crate::oracle::Check;
+use crate::oracle::{Check, Invariant};
 
 /// Each change of a member's health has its event. The node learns of it in no other way.
-const HEALTH_EVENT: Check = Check::safety(8, "health-event");
+const HEALTH_EVENT: Check = Check::safety(Invariant::FailureDetection, "health-event");
 
 /// A member is marked down only after 2 intervals of silence.
-const SILENT_BEFORE_DOWN: Check = Check::safety(8, "silent-before-down");
+const SILENT_BEFORE_DOWN: Check = Check::safety(Invariant::FailureDetection, "silent-before-down");
 
 /// The states in which one member may have another. Empty: any.
 pub(super) type Allowed = &'static [Health];

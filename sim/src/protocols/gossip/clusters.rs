@@ -8,13 +8,13 @@ use super::identity::impersonate;
 use super::net::Net;
 use super::{FALSE_POSITIVE, heal, reached_are_up, wait_for_recovery};
 use crate::dice::Die;
-use crate::oracle::Check;
+use crate::oracle::{Check, Invariant};
 
 /// A node of another cluster hears no member.
-const CLUSTERS_APART: Check = Check::safety(10, "clusters-apart");
+const CLUSTERS_APART: Check = Check::safety(Invariant::Agreement, "clusters-apart");
 
 /// A cluster takes a configured id once all its storage nodes have it, and no sooner.
-const CONFIGURED_ID: Check = Check::safety(10, "configured-id");
+const CONFIGURED_ID: Check = Check::safety(Invariant::Agreement, "configured-id");
 
 /// A node of another cluster calls the members: one with the same names, or a copy of a member.
 pub(super) fn stranger(net: &mut Net, die: &mut Die) {

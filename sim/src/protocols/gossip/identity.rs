@@ -7,16 +7,16 @@ use super::super::name;
 use super::net::Net;
 use super::{FALSE_POSITIVE, heal, mend_links, reached_are_up, split, wait_for_recovery};
 use crate::dice::Die;
-use crate::oracle::Check;
+use crate::oracle::{Check, Invariant};
 
 /// After healing, each member has the present record of each other one.
-const AGREEMENT: Check = Check::liveness(10, "agreement");
+const AGREEMENT: Check = Check::liveness(Invariant::Agreement, "agreement");
 
 /// A process notices that its directory is an older image, and takes no other one for that.
-const OLDER_DIRECTORY: Check = Check::safety(6, "older-directory");
+const OLDER_DIRECTORY: Check = Check::safety(Invariant::StaleRead, "older-directory");
 
 /// A second process does not get or keep the name of a live member.
-const ONE_PROCESS: Check = Check::safety(10, "one-process-per-name");
+const ONE_PROCESS: Check = Check::safety(Invariant::Agreement, "one-process-per-name");
 
 pub(super) fn check_records(net: &mut Net) {
     for target in net.members() {

@@ -13,28 +13,28 @@ use self::net::{Links, Net};
 use super::journal::{Journal, Topic};
 use super::{Episode, name};
 use crate::dice::{Dice, Die};
-use crate::oracle::Check;
+use crate::oracle::{Check, Invariant};
 use crate::plan::protocol::ProtocolPlan;
 
 /// A silent member is marked down within 8 intervals, or 15 after other faults, or 45 across
 /// datacenters. It stays so.
-const DETECTION: Check = Check::liveness(8, "failure-detection");
+const DETECTION: Check = Check::liveness(Invariant::FailureDetection, "failure-detection");
 
 /// Members that reach each other are up within 15 intervals, or 45 across datacenters.
-const UP: Check = Check::liveness(8, "up-after-healing");
+const UP: Check = Check::liveness(Invariant::FailureDetection, "up-after-healing");
 
 /// No member is marked down that runs and is reached, nor by a single witness, nor because its
 /// whole datacenter is silent.
-const FALSE_POSITIVE: Check = Check::safety(8, "false-positive");
+const FALSE_POSITIVE: Check = Check::safety(Invariant::FailureDetection, "false-positive");
 
 /// A member that says goodbye is marked stopped.
-const GOODBYE: Check = Check::liveness(8, "goodbye-heard");
+const GOODBYE: Check = Check::liveness(Invariant::FailureDetection, "goodbye-heard");
 
 /// A dead proxy is forgotten 60 intervals after it was marked.
-const FORGOTTEN: Check = Check::liveness(8, "proxy-forgotten");
+const FORGOTTEN: Check = Check::liveness(Invariant::FailureDetection, "proxy-forgotten");
 
 /// At rest, a member sends at most 12 datagrams in an interval on average.
-const TRAFFIC: Check = Check::safety(12, "gossip-traffic");
+const TRAFFIC: Check = Check::safety(Invariant::Bounds, "gossip-traffic");
 
 /// The intervals after which detectors have forgotten all earlier faults.
 const CALM_INTERVALS: u64 = 64;

@@ -18,12 +18,12 @@ use super::super::name;
 use super::super::timeline::Timeline;
 use super::beliefs::Beliefs;
 use crate::dice::{Dice, Die};
-use crate::oracle::Check;
+use crate::oracle::{Check, Invariant};
 use crate::plan::protocol::ProtocolPlan;
 use crate::run::WALL_START_MS;
 
 /// A datagram has at most 1,400 bytes, and each member of its cluster can read it.
-const DATAGRAM: Check = Check::safety(12, "datagram");
+const DATAGRAM: Check = Check::safety(Invariant::Bounds, "datagram");
 
 /// The datagrams that wait for a paused process. Further ones are lost.
 const INBOX_MAX: usize = 64;

@@ -18,16 +18,16 @@ use super::super::journal::{Journal, Topic};
 use super::super::name;
 use super::super::timeline::Timeline;
 use crate::dice::Dice;
-use crate::oracle::Check;
+use crate::oracle::{Check, Invariant};
 use crate::plan::protocol::ProtocolPlan;
 
 /// A hint is dropped only when one of these has acked all of it: its owner, which keeps its copy;
 /// all home replicas; or, if it is old and N is constant, the other home replicas themselves.
-const DELIVER_BEFORE_DROP: Check = Check::safety(9, "deliver-before-drop");
+const DELIVER_BEFORE_DROP: Check = Check::safety(Invariant::HintedHandoff, "deliver-before-drop");
 
 /// Only stored hints are sent, each once at a time, within the window, the bytes in flight and the
 /// budget of the WAN.
-const IN_FLIGHT: Check = Check::safety(12, "hints-in-flight");
+const IN_FLIGHT: Check = Check::safety(Invariant::Bounds, "hints-in-flight");
 
 /// The member that holds the hints.
 pub(super) const HOLDER: usize = 0;

@@ -14,24 +14,24 @@ use self::driver::Driver;
 use super::Episode;
 use super::journal::{Journal, Topic};
 use crate::dice::Die;
-use crate::oracle::Check;
+use crate::oracle::{Check, Invariant};
 use crate::plan::protocol::ProtocolPlan;
 
 /// The first hint goes to an owner within 1.25 s of its return, or 5 s later if it has failed.
-const HINT_TIME: Check = Check::liveness(9, "hint-time");
+const HINT_TIME: Check = Check::liveness(Invariant::HintedHandoff, "hint-time");
 
 /// Each hint whose recipients are up is delivered in time, whatever happens to the others.
-const DRAINED: Check = Check::liveness(9, "hints-drained");
+const DRAINED: Check = Check::liveness(Invariant::HintedHandoff, "hints-drained");
 
 /// A backlog is spread over 30 % of its age, unless it takes less at 200 hints a second. Few hints
 /// are in flight while the owner or the clients are slow, and retries get rarer.
-const PACE: Check = Check::safety(9, "hint-pace");
+const PACE: Check = Check::safety(Invariant::HintedHandoff, "hint-pace");
 
 /// Owners take turns: few get hints at once, and none waits for ever while others get new ones.
-const TURNS: Check = Check::liveness(9, "hint-turns");
+const TURNS: Check = Check::liveness(Invariant::HintedHandoff, "hint-turns");
 
 /// Without hints, nothing counts as in flight.
-const AT_REST: Check = Check::safety(12, "at-rest");
+const AT_REST: Check = Check::safety(Invariant::Bounds, "at-rest");
 
 const LOOK: Duration = Duration::from_millis(1_250);
 const ACK_TIMEOUT: Duration = Duration::from_secs(5);

@@ -5,12 +5,12 @@
 use starling_harness::report::{Finding, Report, Verdict};
 
 use crate::history::History;
-use crate::oracle::{self, Found};
+use crate::oracle::Violation;
 
 /// All that went wrong in a run.
 pub(crate) struct Findings<'a> {
     /// What the oracle found.
-    pub(crate) violations: &'a [Found],
+    pub(crate) violations: &'a [Violation],
     /// The operations and keys that those name.
     pub(crate) history: &'a History,
     /// What an operator found wrong.
@@ -36,14 +36,23 @@ impl Findings<'_> {
             (true, true) => Verdict::Ok,
         };
         report.set_findings([wrong, late].concat());
-        let points = self.violations.iter().map(|one| one.violation.point);
-        report.violated = points.map(|point| (point, oracle::name(point).to_owned())).collect();
+        for violation in self.violations {
+            let invariant = violation.check.invariant;
+            report.violated.insert(invariant.number(), invariant.name().to_owned());
+        }
     }
 
-    fn finding(&self, Found { check, violation, at_ns }: &Found) -> Finding {
-        let mut finding = check.finding(violation.explanation.clone());
-        finding.at_ns = *at_ns;
-        violation.add_details(self.history, &mut finding);
+    /// The violation with its key, its requests and its proof.
+    fn finding(&self, violation: &Violation) -> Finding {
+        let mut finding = violation.check.finding(violation.explanation.clone());
+        finding.at_ns = violation.at_ns;
+        finding.key = violation.key.map(|key| self.history.key_name(key).to_owned());
+        finding.proof.clone_from(&violation.story);
+        for op in violation.ops.iter().filter_map(|id| self.history.ops.get(id.0 as usize)) {
+            finding.requests.push(op.id.0);
+            finding.clients.push(op.client);
+            finding.at_ns = finding.at_ns.max(Some(op.end_ns));
+        }
         finding
     }
 }
@@ -58,23 +67,19 @@ pub(crate) fn about_key(key: &str, text: String) -> Box<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oracle::{Check, Violation};
+    use crate::oracle::{Check, Invariant};
     use crate::page::{Record, story};
 
-    const HINTS_LEFT: Check = Check::liveness(9, "hints-drained");
-    const UNEQUAL: Check = Check::liveness(3, "convergence");
-    const TWO_HOLDERS: Check = Check::safety(10, "one-holder");
-    const WRONG_STATUS: Check = Check::safety(7, "refusal-status");
-    const LATE_SYNC: Check = Check::liveness(11, "sync-interval");
+    const HINTS_LEFT: Check = Check::liveness(Invariant::HintedHandoff, "hints-drained");
+    const UNEQUAL: Check = Check::liveness(Invariant::Convergence, "convergence");
+    const TWO_HOLDERS: Check = Check::safety(Invariant::Agreement, "one-holder");
+    const WRONG_STATUS: Check = Check::safety(Invariant::Availability, "refusal-status");
+    const LATE_SYNC: Check = Check::liveness(Invariant::Durability, "sync-interval");
 
     /// The verdict, and what both the explanation and the page lead with. Each violation is
     /// explained by the name of its check.
     fn lead(checks: &[Check], wrong: &[Finding], stuck: &[Finding]) -> (Verdict, String) {
-        let violation = |check: &Check| {
-            let (point, explanation) = (check.point, check.name.to_owned());
-            let violation = Violation { point, key: None, ops: vec![], explanation, story: vec![] };
-            Found { check: *check, violation, at_ns: None }
-        };
+        let violation = |check: &Check| Violation::new(*check, check.name.to_owned());
         let violations: Vec<_> = checks.iter().map(violation).collect();
         let mut report = Report::broken(Verdict::Ok, String::new());
         Findings { violations: &violations, history: &History::default(), wrong, stuck }

@@ -1,4 +1,4 @@
-//! Fills in [`Observed`] from the plan and the trace of a run that has ended.
+//! Fills in [`Evidence`] from the plan and the trace of a run that has ended.
 
 mod addresses;
 mod data;
@@ -13,7 +13,7 @@ use starling_world::trace::Trace;
 pub(crate) use self::addresses::dns_awaited_until;
 pub(crate) use self::operator::wanted_ring;
 use crate::events::{self, match_event, world};
-use crate::observed::Observed;
+use crate::history::Evidence;
 use crate::plan::ClusterPlan;
 
 /// The events that a run keeps for its checks: all but the most frequent ones, which none reads.
@@ -23,7 +23,7 @@ pub(crate) fn kinds() -> Vec<&'static str> {
 }
 
 /// Adds all parts to `observed`, whose public evidence is complete.
-pub(crate) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Observed) {
+pub(crate) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {
     // Runs with an earlier release have no steps. Its nodes do not promise today's bounds.
     if !observed.steps.is_empty() {
         network::read(plan, trace, observed);

@@ -15,9 +15,9 @@ use starling_world::process::MachineId;
 use starling_world::{disk, trace};
 
 use crate::events::node::RingAdopted;
+use crate::history::Evidence;
 use crate::history::{Disturbance, Effect, Removed};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::removals::RemovalList;
 use crate::run::cluster::node::node_no;
 use crate::run::lock;
@@ -43,7 +43,7 @@ impl RingFiles {
     }
 
     /// Adds what the checks need of each ring to `observed`.
-    pub(crate) fn add_to(&self, observed: &mut Observed) {
+    pub(crate) fn add_to(&self, observed: &mut Evidence) {
         for (digest, record) in lock(&self.0).iter() {
             let list = observed.removals.lists.entry(*digest).or_default();
             for removal in &record.removed {
@@ -73,13 +73,13 @@ fn acceptors(record: &RingRecord) -> Vec<Vec<u32>> {
 pub(crate) type Discards = BTreeSet<(NodeNo, u64)>;
 
 /// Adds to `observed` when each removal in its rings began, and how it ended.
-pub(crate) fn record(observed: &mut Observed, discards: &Discards) {
+pub(crate) fn record(observed: &mut Evidence, discards: &Discards) {
     let lists = observed.removals.lists.values();
     let removed: BTreeSet<NodeNo> = lists.flat_map(RemovalList::keys).copied().collect();
     for node in removed {
         record_node(observed, node, discards);
     }
-    let evidence = &mut observed.evidence;
+    let evidence = observed;
     evidence.rings.removed.sort_by_key(|removed| removed.heard_ns);
     // To be removed is like getting an empty disk, at the latest when the node hears of it.
     for removed in &evidence.rings.removed {
@@ -89,7 +89,7 @@ pub(crate) fn record(observed: &mut Observed, discards: &Discards) {
     evidence.disturbances.sort_by_key(|d| (d.start_ns, d.end_ns));
 }
 
-fn record_node(observed: &mut Observed, node: NodeNo, discards: &Discards) {
+fn record_node(observed: &mut Evidence, node: NodeNo, discards: &Discards) {
     let times = pending_times(observed, node);
     let discards_in = |from_ns, until_ns| discards.range((node, from_ns)..=(node, until_ns));
     // A node hears of the same removal again if it has lost that ring, or failed to store it.
@@ -125,7 +125,7 @@ struct Pending {
     ring: u32,
 }
 
-fn pending_times(observed: &Observed, node: NodeNo) -> Vec<Pending> {
+fn pending_times(observed: &Evidence, node: NodeNo) -> Vec<Pending> {
     let taken = &observed.rings.taken;
     let nodes: BTreeSet<NodeNo> = taken.iter().map(|ring| ring.node).collect();
     // A node's ring changes only when it takes one, or gets another directory.

@@ -10,8 +10,9 @@ use starling_harness::run::Servers as _;
 use starling_harness::{Control, Injected, ScriptResult, When};
 use starling_world::{event, time};
 
+use super::Health;
 use super::{KEY, PARTITIONS};
-use crate::history::{Got, Health, Outcome};
+use crate::history::{Got, Outcome};
 use crate::machine::{ClientNo, NodeNo};
 use crate::plan::{Action, Context, Level, Operation};
 use crate::run::clients::client::Session;

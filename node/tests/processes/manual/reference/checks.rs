@@ -26,10 +26,22 @@ fn paragraphs(lines: &[&str], mark: &str) -> Vec<String> {
     lines.split(|line| line.is_empty()).map(|lines| lines.concat().trim().to_owned()).collect()
 }
 
-/// The class, point and name of the check that `line` makes.
-fn declared(line: &str) -> Option<(&str, u8, &str)> {
-    let (class, rest) = line.split_once(" Check::")?.1.split_once('(')?;
-    Some((class, rest.split(',').next()?.parse().ok()?, rest.split('"').nth(1)?))
+/// The class, invariant and name of the check that `line` makes.
+fn declared(line: &str) -> Option<(&str, &str, &str)> {
+    let (class, rest) = line.split_once(" Check::")?.1.split_once("(Invariant::")?;
+    Some((class, rest.split(',').next()?, rest.split('"').nth(1)?))
+}
+
+/// The number and name that the manual has for this `variant` of `Invariant`.
+fn invariant_of(variant: &str) -> (u8, String) {
+    for line in read("sim/docs/invariants.md").lines() {
+        if let ["", number, name, ..] = Vec::from_iter(line.split('|').map(str::trim))[..]
+            && name.replace(['`', '-'], "").eq_ignore_ascii_case(variant)
+        {
+            return (number.parse().unwrap(), name.replace('`', ""));
+        }
+    }
+    panic!("sim/docs/invariants.md lacks {variant}");
 }
 
 /// What the check in the line `at` demands.
@@ -45,14 +57,16 @@ fn reference_of_checks_is_current() {
     for file in files("") {
         let (text, link) =
             (read(&format!("sim/src/oracle/{file}")), format!("../src/oracle/{file}"));
+        // rustfmt breaks a long declaration here.
+        let text = text.replace("=\n    Check::", "= Check::");
         let lines = Vec::from_iter(text.lines());
         for (at, line) in lines.iter().enumerate() {
             // `self-check` stands for those of other programs. No run of the store has a case.
-            if let Some((class, point, name)) = declared(line)
+            if let Some((class, variant, name)) = declared(line)
                 && name != "self-check"
             {
                 let row = format!("| [`{name}`]({link}) | {class} | {} |\n", demand(&lines, at));
-                checks.insert((point, name.to_owned(), row));
+                checks.insert((invariant_of(variant), name.to_owned(), row));
             }
         }
         for paragraph in paragraphs(&lines, "//!") {
@@ -63,11 +77,9 @@ fn reference_of_checks_is_current() {
         }
     }
     let (mut text, mut last) = (String::new(), 0);
-    let invariants = read("sim/docs/invariants.md");
-    for (point, _, row) in checks {
-        if std::mem::replace(&mut last, point) != point {
-            let (_, rest) = invariants.split_once(&format!("\n| {point} | `")).unwrap();
-            text += &format!("\n## {}\n", rest.split('`').next().unwrap());
+    for ((number, invariant), _, row) in checks {
+        if std::mem::replace(&mut last, number) != number {
+            text += &format!("\n## {invariant}\n");
             text += &head(&["check", "class", "what it demands"]);
         }
         text += &row;

@@ -32,8 +32,7 @@ function verdict() {
   const more = data.findings.length;
   return make("header", { class: data.is_ok ? "verdict ok" : "verdict" },
     make("h1", {}, data.sentence),
-    data.point && make("p", {}, make("b", {}, `Violated invariant ${data.point[0]}, `),
-      data.point[1]),
+    data.invariant && make("p", {}, make("b", {}, "Violated invariant "), data.invariant),
     ...data.details.map(text => make(text.includes("\n") ? "pre" : "p", { class: "soft" }, text)),
     data.story && data.story.length > 0
       ? make("details", {}, make("summary", {}, "The requests that prove it"),

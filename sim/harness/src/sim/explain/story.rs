@@ -116,7 +116,7 @@ pub(crate) fn story(sim: &Sim, plan: &Script) -> Story {
             Some(damage) => (damage.after(&plan.about), Vec::new()),
             None => headline(lead),
         };
-        story.invariant = Some(lead.invariant.clone());
+        story.invariant = Some(lead.invariant.1.clone());
         story.proof.clone_from(&lead.finding.proof);
         story.counterexample.clone_from(&lead.violation.counterexample);
     }

@@ -12,9 +12,9 @@ use std::ops::Range;
 use starling_world::trace::Trace;
 
 use crate::events::{match_event, world};
+use crate::history::Evidence;
 use crate::history::{Disturbance, Effect, Health, Process};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::calm::has_calm;
 use crate::observed::network::Incident;
 use crate::plan::ClusterPlan;
@@ -24,7 +24,7 @@ const RETRY_NS: u64 = 2_300_000_000;
 /// A node that has served for so long with good DNS has found its peers, and saved their addresses.
 const SETTLED_NS: u64 = 5_000_000_000;
 
-pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Observed) {
+pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {
     for (node, waits) in dns_waits(trace, observed) {
         for wait in waits {
             for peer in plan.node_numbers().into_iter().filter(|peer| *peer != node) {
@@ -50,14 +50,14 @@ pub(crate) fn dns_awaited_until(
     trace: &Trace,
     effects: Vec<Disturbance>,
 ) -> Option<u64> {
-    let mut observed = Observed::default();
-    observed.evidence.disturbances = effects;
+    let mut observed = Evidence::default();
+    observed.disturbances = effects;
     super::network::read(plan, trace, &mut observed);
     dns_waits(trace, &observed).into_values().flatten().map(|wait| wait.end).max()
 }
 
 /// The times for which a faulty lookup has held up each node that needed it.
-fn dns_waits(trace: &Trace, observed: &Observed) -> BTreeMap<NodeNo, Vec<Range<u64>>> {
+fn dns_waits(trace: &Trace, observed: &Evidence) -> BTreeMap<NodeNo, Vec<Range<u64>>> {
     let mut waits: BTreeMap<NodeNo, Vec<Range<u64>>> = BTreeMap::new();
     for event in trace.events() {
         let lookup_ms = match_event!(event.packed(), {
@@ -76,7 +76,7 @@ fn dns_waits(trace: &Trace, observed: &Observed) -> BTreeMap<NodeNo, Vec<Range<u
 
 /// True if `node` has not settled since its last move or new directory. `waits` are the times for
 /// which its earlier lookups held it up.
-fn needs_dns(observed: &Observed, node: NodeNo, waits: &[Range<u64>], at_ns: u64) -> bool {
+fn needs_dns(observed: &Evidence, node: NodeNo, waits: &[Range<u64>], at_ns: u64) -> bool {
     let own = |incident| observed.network.overlapping(incident, 0, at_ns);
     let moves = own(Incident::Moved(node)).map(|(moved_ns, _)| moved_ns);
     let Some(lost_ns) = moves.chain(replaced_ns(observed, node, at_ns)).max() else { return false };
@@ -91,7 +91,7 @@ fn needs_dns(observed: &Observed, node: NodeNo, waits: &[Range<u64>], at_ns: u64
 /// When the two first saw each other after `start_ns`, if only seed nodes with faults could help.
 fn apart_until(
     plan: &ClusterPlan,
-    observed: &Observed,
+    observed: &Evidence,
     pair: [NodeNo; 2],
     start_ns: u64,
 ) -> Option<u64> {
@@ -120,13 +120,13 @@ fn apart_until(
 }
 
 /// When `node` last got another directory, up to `at_ns`.
-fn replaced_ns(observed: &Observed, node: NodeNo, at_ns: u64) -> Option<u64> {
+fn replaced_ns(observed: &Evidence, node: NodeNo, at_ns: u64) -> Option<u64> {
     let ends = observed.replacements(node).map(|d| d.end_ns);
     ends.filter(|ns| *ns <= at_ns && !observed.is_removal(node, *ns)).max()
 }
 
 /// Adds both directions, or extends them if they are bad already.
-fn add_bad_link(observed: &mut Observed, [one, other]: [NodeNo; 2], start_ns: u64, end_ns: u64) {
+fn add_bad_link(observed: &mut Evidence, [one, other]: [NodeNo; 2], start_ns: u64, end_ns: u64) {
     for fault in [Effect::LinkBad.on_link(one, other), Effect::LinkBad.on_link(other, one)] {
         let mut known = observed.disturbances.iter_mut();
         match known.rfind(|d| d.fault == fault && d.overlaps(start_ns, start_ns)) {
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn a_node_needs_dns_from_a_move_or_a_new_directory_until_it_has_served_for_5_s() {
-        let (mut run, node) = (Observed::default(), NodeNo(1));
+        let (mut run, node) = (Evidence::default(), NodeNo(1));
         run.network.add(Incident::Moved(node), 10 * S, 10 * S);
         run.network.add(Incident::Starting(node), 10 * S, 11 * S);
         run.disturbances =
@@ -187,7 +187,7 @@ mod tests {
         let mut plan = ClusterPlan::from_json(include_str!("../../canonical.json")).unwrap();
         plan.founding = serde_json::from_str(r#"{"seeds":["n3"]}"#).unwrap();
         for (wiped, seed_back_s, is_apart) in [(2, 11, true), (2, 9, false), (1, 11, false)] {
-            let mut run = Observed::default();
+            let mut run = Evidence::default();
             run.membership.get_or_insert_default().end_ns = 20 * S;
             run.disturbances = vec![during(Effect::Down, 3, 0, seed_back_s)];
             run.disturbances.extend((1..=wiped).map(|at| during(Effect::RolledBack, at, 0, 10)));

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use starling_world::trace::{Event, Trace};
 
 use crate::events::{LossesAccepted, Words, match_event, node, world};
+use crate::history::Evidence;
 use crate::history::{KeyIndex, ValueId};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::data::{Clock, Data, Notes, Spread};
 use crate::plan::ClusterPlan;
 use crate::run::WALL_START_MS;
 
-pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Observed) {
+pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {
     // Nodes are the first machines that a run adds. The harness is number 0.
     let events = || {
         let all = trace.events().map(|event| (NodeNo(event.process.machine.number()), event));

@@ -3,12 +3,12 @@
 use starling_world::trace::Trace;
 
 use crate::events::{match_event, node, world};
+use crate::history::Evidence;
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::engines::{Entry, Step};
 use crate::plan::ClusterPlan;
 
-pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Observed) {
+pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {
     // Nodes of an earlier release do not tell what they write.
     if observed.steps.is_empty() {
         return;

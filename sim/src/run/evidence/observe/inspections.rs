@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use starling_world::trace::Trace;
 
 use crate::events::{Words, match_event, node, operator, world};
+use crate::history::Evidence;
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::operator::{HintWait, Inspection, Suspend};
 use crate::plan::ClusterPlan;
 
-pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Observed) {
+pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {
     if plan.inspect_every_ms.is_none() {
         return;
     }

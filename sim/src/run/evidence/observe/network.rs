@@ -6,9 +6,9 @@ use starling_world::trace::{Event, Trace};
 
 use crate::events::world::{self, Label};
 use crate::events::{Words, match_event, node};
+use crate::history::Evidence;
 use crate::history::{Disturbance, Effect, History};
 use crate::machine::{ClientNo, Machine, NodeNo};
-use crate::observed::Observed;
 use crate::observed::network::{Incident, Layout, Network};
 use crate::plan::ClusterPlan;
 
@@ -24,7 +24,7 @@ const RECONNECT_NS: u64 = 3_500_000_000;
 /// The time until a silent connection is given up: a handshake has 5 s, and a ping less.
 const NOTICED_NS: u64 = 5_000_000_000;
 
-pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Observed) {
+pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {
     let words = Words::of(plan, &observed.history.keys);
     let layout = layout(plan, &observed.history);
     let network = &mut observed.network;
@@ -99,8 +99,8 @@ pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Observed) {
         network.add(Incident::Starting(node), from_ns, end_ns);
     }
     network.layout = Some(layout);
-    observed.evidence.disturbances.extend(lost_gossip);
-    observed.evidence.disturbances.sort_by_key(|d| (d.start_ns, d.end_ns));
+    observed.disturbances.extend(lost_gossip);
+    observed.disturbances.sort_by_key(|d| (d.start_ns, d.end_ns));
 }
 
 /// A middlebox has broken a connection of `at` with the machine number `peer`. Its ends know that

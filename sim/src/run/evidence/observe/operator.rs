@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use starling_world::trace::Trace;
 
 use crate::events::{match_event, node, operator};
+use crate::history::Evidence;
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::operator::{MayStop, Placement, Probe, Purpose, Token};
 use crate::plan::ClusterPlan;
 use crate::plan::extras::Adjustment;
 
-pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Observed) {
+pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {
     let (operator, settings) = (&mut observed.operator, &plan.settings);
     operator.access = plan.access;
     operator.replicas = settings.replicas as u8;
@@ -127,7 +127,7 @@ mod tests {
             let config = Config { seed: 1, wall_start_ms: 0, keep_trace: trace::Keep::All };
             let run =
                 starling_world::run(config, async { events.into_iter().for_each(trace::add) });
-            let mut observed = Observed::default();
+            let mut observed = Evidence::default();
             read(&plan, &run.trace, &mut observed);
             let (wanted, found) = (&observed.operator.wanted_ring, &observed.operator.final_ring);
             assert_eq!(wanted.get(&spare) == found.get(&spare), is_right, "{story}");

@@ -6,16 +6,16 @@ use starling::domain::recovery::{STEPS, Step};
 use starling_world::trace::{Event, Trace};
 
 use crate::events::{Words, match_event, node, operator, world};
+use crate::history::Evidence;
 use crate::history::{Held, KeyIndex};
 use crate::machine::NodeNo;
-use crate::observed::Observed;
 use crate::observed::protocol::{Note, Noted, Probe, Protocol, Record};
 use crate::observed::registers::RegisterStep;
 use crate::observed::witness::Fact;
 use crate::plan::ClusterPlan;
 use crate::run::budget;
 
-pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Observed) {
+pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {
     let words = Words::of(plan, &observed.history.keys);
     let mut tokens = vec![0; observed.history.keys.len()];
     for (token, keys) in &words.sharing {

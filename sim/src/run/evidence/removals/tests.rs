@@ -35,7 +35,7 @@ fn wiped(node: u32) -> Step {
 /// Three nodes have the first ring. The `steps` come at the times 10, 20, and so on.
 #[track_caller]
 fn check(steps: &[Step], heard: &[(u64, u64)], forgotten: &[u64]) {
-    let (mut run, mut discards) = (Observed::default(), BTreeSet::new());
+    let (mut run, mut discards) = (Evidence::default(), BTreeSet::new());
     run.removals.lists = [(REMOVES, [(N2, 2)].into()), (AGAIN, [(N2, 5)].into())].into();
     let founding = (1..=3).map(|node| (1, takes(node, FIRST)));
     for (at_ns, step) in founding.chain((10..).step_by(10).zip(steps.iter().copied())) {
@@ -90,7 +90,7 @@ fn a_removal_that_never_reaches_its_node_is_forgotten() {
 
 #[test]
 fn a_node_that_no_ring_lists_may_not_give_its_data_up() {
-    let mut run = Observed::default();
+    let mut run = Evidence::default();
     record(&mut run, &[(N2, 10)].into());
     assert!(run.rings.removed.is_empty() && run.disturbances.is_empty());
 }
@@ -102,7 +102,7 @@ fn the_final_read_is_checked_after_a_forgotten_removal() {
     assert_eq!(finished.report.verdict, Verdict::Ok);
     let run = &finished.remains.driven.evidence;
     assert!(run.removals.forgotten_ns.is_some());
-    let (ledger, _) = crate::oracle::judge_observed(run).unwrap();
+    let (ledger, _) = crate::oracle::judge(run).unwrap();
     assert_eq!(ledger.cases_of("stale-read", Some("disaster")), 1);
     assert_eq!(ledger.cases_of("lost-write", None), 1);
 }
