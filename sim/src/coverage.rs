@@ -141,7 +141,7 @@ mod tests {
     use starling_harness::report::Verdict;
 
     fn report(events: &[(u64, u32, &'static str)]) -> Report {
-        let mut report = Report::broken(Verdict::Ok, String::new());
+        let mut report = Report::new(Verdict::Ok);
         report.events = events.iter().map(|(_, _, kind)| ((*kind).to_owned(), 1)).collect();
         let measured = Measured { met: met(events.iter().copied()), ..Measured::default() };
         report.figures = serde_json::json!(measured);

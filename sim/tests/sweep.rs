@@ -62,7 +62,7 @@ fn reports_come_back_whole_and_every_end_is_a_verdict() {
     reports.sort_by_key(|(case, _)| *case);
     let found: Vec<(&str, Verdict, &str)> = reports
         .iter()
-        .map(|(case, report)| (*case, report.verdict, report.explanation.as_str()))
+        .map(|(case, report)| (*case, report.verdict, report.findings()[0].text.as_str()))
         .collect();
     let large = "x".repeat(1 << 20);
     assert_eq!(found[0], ("a", Verdict::Ok, "a"));

@@ -48,8 +48,8 @@ pub(super) fn large(arguments: &LargeArguments) -> u8 {
         seconds(complete)
     ));
     output::line(&format!("  gossip that a node sent               {bytes} bytes a second"));
-    if !report.explanation.is_empty() {
-        output::line(&format!("\n{}\n", report.explanation));
+    if !report.explanation().is_empty() {
+        output::line(&format!("\n{}\n", report.explanation()));
     }
     output::line(&report.line());
     report.verdict.exit_code()

@@ -10,10 +10,10 @@ use crate::machine::NodeNo;
 use crate::plan::any::AnyPlan;
 
 fn explain(check: impl FnOnce(&mut Report)) -> String {
-    let mut report = Report::broken(Verdict::Ok, String::new());
+    let mut report = Report::new(Verdict::Ok);
     check(&mut report);
-    assert_eq!(report.verdict == Verdict::Ok, report.explanation.is_empty());
-    report.explanation
+    assert_eq!(report.verdict == Verdict::Ok, report.explanation().is_empty());
+    report.explanation()
 }
 
 #[test]

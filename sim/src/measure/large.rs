@@ -29,7 +29,7 @@ use super::nodes;
 use crate::events::{match_event, node, operator};
 use crate::machine::NodeNo;
 use crate::run::cluster::observer_address;
-use starling_harness::report::{Report, Verdict};
+use starling_harness::report::{Finding, Report, Verdict};
 
 /// Longest time from the start until every node lists every other as up.
 pub const COMPLETE_WITHIN: Duration = Duration::from_secs(15);
@@ -111,7 +111,8 @@ pub fn run(large: Large, progress: impl FnMut(Progress) + Send + 'static) -> Lar
         (true, false) => Verdict::Ok,
     };
     let counters = finished.trace.counters().into_iter();
-    let mut report = Report::broken(verdict, findings.join("\n"));
+    let mut report = Report::new(verdict);
+    report.set_findings(findings.into_iter().map(Finding::new).collect());
     report.digest = format!("{:032x}", finished.trace.digest());
     report.simulated_ms = u64::try_from(finished.simulated.as_millis()).unwrap_or(u64::MAX);
     report.events = counters.map(|(kind, count)| (kind.to_owned(), count)).collect();
@@ -251,7 +252,7 @@ mod tests {
     fn sixty_nodes_find_each_other() {
         let large = Large { seed: 1, nodes: 60, owners: 5, seconds: 30 };
         let result = run(large, |_| {});
-        assert_eq!(result.report.verdict, Verdict::Ok, "{}", result.report.explanation);
+        assert_eq!(result.report.verdict, Verdict::Ok, "{}", result.report.explanation());
         assert!(result.complete.is_some() && result.ready.is_some(), "{result:?}");
         assert_eq!(result.report.digest, run(large, |_| {}).report.digest);
     }
@@ -259,7 +260,7 @@ mod tests {
     #[test]
     fn all_nodes_can_be_owners() {
         let result = run(Large { seed: 2, nodes: 20, owners: 20, seconds: 20 }, |_| {});
-        assert_eq!(result.report.verdict, Verdict::Ok, "{}", result.report.explanation);
+        assert_eq!(result.report.verdict, Verdict::Ok, "{}", result.report.explanation());
     }
 
     /// A run that is too short reports the pairs of nodes that did not find each other.
@@ -268,9 +269,9 @@ mod tests {
         let result = run(Large { seed: 3, nodes: 30, owners: 3, seconds: 1 }, |_| {});
         assert_eq!(result.report.verdict, Verdict::Liveness);
         assert!(
-            result.report.explanation.contains("pairs of nodes"),
+            result.report.explanation().contains("pairs of nodes"),
             "{}",
-            result.report.explanation
+            result.report.explanation()
         );
     }
 }

@@ -111,7 +111,7 @@ fn finding(invariant: &str) -> Finding {
 }
 
 fn failing(finding: Finding) -> Report {
-    let mut report = Report::broken(Verdict::Safety, String::new());
+    let mut report = Report::new(Verdict::Safety);
     report.set_findings(vec![finding]);
     report
 }

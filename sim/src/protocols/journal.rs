@@ -122,7 +122,7 @@ impl Journal {
     }
 
     pub(super) fn report(&self) -> Report {
-        let mut report = Report::broken(Verdict::Ok, String::new());
+        let mut report = Report::new(Verdict::Ok);
         report.digest = format!("{:016x}", self.digest.finish());
         report.simulated_ms = self.now.as_nanos() / 1_000_000;
         report.faults.clone_from(&self.episodes);

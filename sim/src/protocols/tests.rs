@@ -13,7 +13,7 @@ fn a_plan_passes_and_replays_from_its_file() {
     for protocol in ALL {
         let plan = ProtocolPlan::draw(protocol, 1);
         let (report, trace) = run(&plan, Keeping::Trace);
-        assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation);
+        assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation());
         assert!(trace.iter().any(|line| line.contains("episode 1: ")), "{trace:?}");
         let saved = format!("\u{feff}{}", plan.to_json().replace('\n', "\r\n"));
         assert_eq!(AnyPlan::from_json(&saved).unwrap(), AnyPlan::Protocol(plan.clone()));
@@ -46,7 +46,7 @@ fn mutants_fail_in_their_checks_with_a_short_trace() {
         let explain = |seed| {
             let mut plan = ProtocolPlan::draw(protocol, seed);
             plan.mutant = Some(mutant.to_owned());
-            run(&plan, Keeping::Nothing).0.explanation
+            run(&plan, Keeping::Nothing).0.explanation()
         };
         let found = (1..100).map(explain).find(|text| text.contains(check));
         let lines = found.unwrap_or_else(|| panic!("{check} misses {mutant}")).lines().count();
@@ -77,7 +77,7 @@ fn a_member_that_never_knew_a_dead_one_is_its_local_witness() {
     let mut plan = ProtocolPlan::draw(Protocol::Gossip, 17_674);
     plan.episodes = vec![293];
     let (report, _) = run(&plan, Keeping::Nothing);
-    assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation);
+    assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation());
     plan.mutant = Some("remote-reports-hide-a-witness".to_owned());
     assert_eq!(run(&plan, Keeping::Nothing).0.verdict, Verdict::Liveness, "find another episode");
 }

@@ -185,7 +185,8 @@ impl Simulation for Story {
         let mutated = self.draw(1).with(|header| header.mutant = Some(mutant.to_owned()));
         let report = quietly(|| self.perform(&mutated, Keeping::Nothing).report);
         let lead = report.findings().first().filter(|_| report.verdict != Verdict::Harness);
-        let lead = lead.unwrap_or_else(|| panic!("{mutant} is not found. {}", report.explanation));
+        let lead =
+            lead.unwrap_or_else(|| panic!("{mutant} is not found. {}", report.explanation()));
         let finder =
             lead.label().map_or("the story".to_owned(), |check| format!("the check {check}"));
         if let Some(check) = self.snapshot {

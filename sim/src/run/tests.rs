@@ -270,7 +270,7 @@ fn busy_plan() -> ClusterPlan {
 fn a_store_without_bugs_passes_under_all_faults() {
     for plan in plans().take(4) {
         let (seed, report) = (plan.seed, run(&plan, Bug::None));
-        assert_eq!(report.verdict, Verdict::Ok, "seed {seed}: {}", report.explanation);
+        assert_eq!(report.verdict, Verdict::Ok, "seed {seed}: {}", report.explanation());
         assert!(report.simulated_ms >= plan.length.total_ms);
         assert_eq!(run(&plan, Bug::None), report, "seed {seed} twice");
     }
@@ -290,14 +290,14 @@ fn the_final_reads_wait_until_the_nodes_must_have_recovered() {
 #[test]
 fn a_store_that_loses_writes_is_found_unsafe() {
     let report = run(&busy_plan(), Bug::LosesWrites(20));
-    assert_eq!(report.verdict, Verdict::Safety, "{}", report.explanation);
+    assert_eq!(report.verdict, Verdict::Safety, "{}", report.explanation());
 }
 
 #[test]
 fn a_store_that_stops_is_found_stuck() {
     let report = run(&busy_plan(), Bug::Stops(100));
-    assert_eq!(report.verdict, Verdict::Liveness, "{}", report.explanation);
-    assert!(report.explanation.contains("still fails after"), "{}", report.explanation);
+    assert_eq!(report.verdict, Verdict::Liveness, "{}", report.explanation());
+    assert!(report.explanation().contains("still fails after"), "{}", report.explanation());
 }
 
 #[test]
@@ -317,7 +317,7 @@ fn canonical_plan() -> ClusterPlan {
 fn the_trace_of_the_canonical_plan_is_known() {
     let super::Finished { report, lines: trace, .. } =
         run_version(&canonical_plan(), Keeping::Trace, None);
-    assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation);
+    assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation());
     // Packets, disk calls, single steps and times change with every detail of the code. The other
     // events do not.
     let story: Vec<String> = trace

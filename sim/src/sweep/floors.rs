@@ -91,7 +91,7 @@ mod tests {
     fn missed_after(change: impl Fn(u64, &mut Report)) -> String {
         let mut checks = Checks::default();
         for run in 0..100 {
-            let mut report = Report::broken(Verdict::Ok, String::new());
+            let mut report = Report::new(Verdict::Ok);
             for name in documented() {
                 report.count(if name == "hint-arrives" { HEADLINES[1].1 } else { name }, None, 4);
             }

@@ -17,7 +17,7 @@ mod tests {
     use crate::subject::Store;
 
     fn report(verdict: Verdict, digest: &str) -> Report {
-        let mut report = Report::broken(verdict, String::new());
+        let mut report = Report::new(verdict);
         report.digest = digest.to_owned();
         report.simulated_ms = 60_000;
         report.real_ms = 120;

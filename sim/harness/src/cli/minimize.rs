@@ -53,7 +53,7 @@ impl<S: Subject> Cli<'_, S> {
         kept_as: Option<String>,
     ) -> Result<u8, CommandError> {
         let small = self.shrink(&self.file_of(what), self.plan_of(what)?, effort)?;
-        output::line(&format!("\n{}\n", small.report.with_evidence(&small.report.explanation)));
+        output::line(&format!("\n{}\n", small.report.with_evidence(&small.report.explanation())));
         small.needed.iter().for_each(|line| output::line(line));
         output::line(&format!(
             "left       {}, after {} runs",

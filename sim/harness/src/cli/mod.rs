@@ -264,7 +264,7 @@ impl<'a, S: Subject> Cli<'a, S> {
     fn failed_search(&self, command: &str, why: String) -> FailedRun {
         let (run, again) = (command.to_owned(), self.program.line(&[command]));
         let report = crate::report::Report::broken(Verdict::Harness, why);
-        FailedRun { run, plan: PathBuf::new(), again, report, needs: None }
+        FailedRun { run, plan: PathBuf::new(), again, report, minimal: None }
     }
 
     /// The command that replays the plan in `file`.

@@ -92,7 +92,7 @@ impl<S: Subject> Cli<'_, S> {
                 plan,
                 again,
                 report: report.clone(),
-                needs: None,
+                minimal: None,
             });
             failing.push(*seed);
         };

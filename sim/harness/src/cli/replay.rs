@@ -107,8 +107,8 @@ impl<S: Subject> Cli<'_, S> {
         if let Some(damage) = &report.damage {
             output::line(&damage.after(&plan.header().about));
         }
-        if !report.explanation.is_empty() {
-            output::line(&format!("\n{}", report.with_evidence(&report.explanation)));
+        if !report.explanation().is_empty() {
+            output::line(&format!("\n{}", report.with_evidence(&report.explanation())));
         }
         let recorded = plan.header().expect.and_then(|expect| expect.digest);
         if recorded.as_ref().is_some_and(|digest| *digest != report.digest) {

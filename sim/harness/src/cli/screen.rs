@@ -134,17 +134,22 @@ mod tests {
 
     #[test]
     fn a_short_failure_is_shown_whole() {
-        let mut report =
-            Report::broken(Verdict::Safety, "[a] one\n    proof\n\n[b] two".to_owned());
+        let mut report = Report::new(Verdict::Safety);
+        let first = Finding { proof: vec!["proof".to_owned()], ..Finding::of_check("a", "one") };
+        report.findings = vec![first, Finding::of_check("b", "two")];
         report.evidence = vec![excerpt(ExcerptKind::History, "what", 1)];
         assert_eq!(lines(&report), ["[a] one", "    proof", "[b] two", "what:", "    what lines"]);
     }
 
     #[test]
     fn a_long_failure_names_each_check_and_keeps_the_end_of_output() {
-        let proof = "\n    proof".repeat(50);
-        let paragraphs = Vec::from_iter((1..=20).map(|number| format!("[c{number}] fails{proof}")));
-        let mut report = Report::broken(Verdict::Safety, paragraphs.join("\n\n"));
+        let mut report = Report::new(Verdict::Safety);
+        for number in 1..=20 {
+            let proof = vec!["proof".to_owned(); 50];
+            report
+                .findings
+                .push(Finding { proof, ..Finding::of_check(&format!("c{number}"), "fails") });
+        }
         report.evidence = vec![
             excerpt(ExcerptKind::History, "where", 9),
             excerpt(ExcerptKind::Tail, "the last output of db", 40),

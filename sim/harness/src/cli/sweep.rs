@@ -16,7 +16,7 @@ use crate::runner::save_failure;
 use crate::subject::{Branching, Keeping, Subject};
 use crate::summary::Summary;
 use crate::summary::checks::Checks;
-use crate::summary::findings::{FailedRun, Findings, span};
+use crate::summary::findings::{FailedRun, Findings, Minimal, span};
 use crate::summary::tolerated::Tolerated;
 use crate::sweep::{self, Options, Progress};
 
@@ -310,7 +310,7 @@ impl<S: Subject> Cli<'_, S> {
                     again.verdict.name()
                 );
                 output::line(&format!("unstable   {run}: {text}"));
-                report.explanation += &format!("\n\n{text}");
+                report.remarks.push(text);
                 report.stays_whole = true;
             }
         };
@@ -344,7 +344,7 @@ impl<S: Subject> Cli<'_, S> {
             .map_err(CommandError::System)?;
             let text = format!("with {setting}, this plan fails in {failed} of {RUNS} runs");
             output::line(&format!("milder     {run}: {text}"));
-            report.explanation += &format!("\n\n{text}");
+            report.remarks.push(text);
         }
         Ok(())
     }
@@ -363,12 +363,8 @@ impl<S: Subject> Cli<'_, S> {
             let file = folder.join(finding.plan.file_name().unwrap_or_default());
             let effort = Effort { jobs: Some(jobs), ..Effort::default() };
             let small = self.shrink(&file, self.read_plan(&finding.plan)?, effort)?;
-            // The run stays in its group, whichever invariants the small plan violates.
-            finding.report.explanation = small.report.explanation;
-            finding.report.findings.splice(..0, small.report.findings.into_iter().take(1));
-            finding.report.evidence = small.report.evidence;
-            finding.needs =
-                Some(FailedRun::kinds_in(&small.plan)).filter(|kinds| !kinds.is_empty());
+            let needs = FailedRun::kinds_in(&small.plan);
+            finding.minimal = Some(Minimal { report: small.report, needs });
             finding.plan = small.file;
         }
         Ok(())
@@ -404,14 +400,14 @@ impl<S: Subject> Cli<'_, S> {
             ["replay"].into_iter().chain(words.iter().map(String::as_str)).collect();
         let again = self.program.line(&words);
 
-        Ok(FailedRun { run: case.name(), plan: file, again, report: report.clone(), needs: None })
+        Ok(FailedRun { run: case.name(), plan: file, again, report: report.clone(), minimal: None })
     }
 }
 
 fn print_failure(name: &str, report: &Report, verbose: bool) {
     output::line(&format!("\nFAILED  {name}  {}", report.line()));
     let text = match verbose {
-        true => report.with_evidence(&report.explanation),
+        true => report.with_evidence(&report.explanation()),
         false => screen::lines(report).join("\n"),
     };
     for line in text.lines() {

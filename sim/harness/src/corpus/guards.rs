@@ -40,9 +40,7 @@ pub(crate) fn check_mutated(plan: &impl Plan, report: Report) -> Report {
             let why = format!("{LOST}: the plan passes with the mutant {mutant}. {ADVICE}");
             Report { stays_whole: true, ..Report::broken(Verdict::Harness, why) }
         }
-        Verdict::Safety | Verdict::Liveness | Verdict::Crash => {
-            Report::broken(Verdict::Ok, String::new())
-        }
+        Verdict::Safety | Verdict::Liveness | Verdict::Crash => Report::new(Verdict::Ok),
     };
     Report { digest: report.digest, simulated_ms: report.simulated_ms, ..inverted }
 }

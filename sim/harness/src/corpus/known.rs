@@ -118,7 +118,7 @@ pub(crate) fn check(plan: &impl Plan, mut report: Report) -> Report {
             ),
         ),
         _ if is_expected(&expected, &report) => {
-            let ok = Report::broken(Verdict::Ok, String::new());
+            let ok = Report::new(Verdict::Ok);
             return Report { digest: report.digest, simulated_ms: report.simulated_ms, ..ok };
         }
         Verdict::Safety | Verdict::Liveness | Verdict::Crash => (
@@ -135,21 +135,25 @@ mod tests {
     use super::*;
 
     fn failing(verdict: Verdict, finding: Finding) -> Report {
-        let mut report = Report::broken(verdict, String::new());
+        let mut report = Report::new(verdict);
         report.set_findings(vec![finding]);
         report
     }
 
     #[test]
     fn a_failure_is_named_without_what_timing_changes() {
-        for (explanation, expected) in [
-            ("[b/x] n1 at 3.5s\n  #1\n\n[a] late\n\n[b/x] n2", "crash: a, b/x"),
-            ("node n3 is not ready: 503\n\n[a] late", "crash: a, node is not ready"),
-            ("panic at src/db.rs:10:5: no row 17", "crash: panic at src/db.rs no row"),
-            ("the run died by signal 11", "crash: the run died by signal"),
+        let of = Finding::of_check;
+        let panic = Finding::panic("src/db.rs:10:5".parse().ok(), "no row 17");
+        for (findings, expected) in [
+            (vec![of("b/x", "n1 at 3.5s"), of("a", "late"), of("b/x", "n2")], "crash: a, b/x"),
+            (
+                vec![Finding::new("node n3 is not ready: 503"), of("a", "late")],
+                "crash: a, node is not ready",
+            ),
+            (vec![panic], "crash: panic at src/db.rs no row"),
+            (vec![Finding::new("the run died by signal 11")], "crash: the run died by signal"),
         ] {
-            let report = Report::broken(Verdict::Crash, explanation.to_owned());
-            assert_eq!(expect(&report).verdict, expected);
+            assert_eq!(outline(&Report { findings, ..Report::new(Verdict::Crash) }), expected);
         }
     }
 

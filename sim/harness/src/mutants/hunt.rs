@@ -131,19 +131,22 @@ mod tests {
     #[test]
     fn a_run_says_what_found_the_mutant() {
         let found_by = |verdict, points: &[u8]| {
-            let report = Report::broken(verdict, String::new());
+            let report = Report::new(verdict);
             let name = |point: &u8| (*point, format!("rule-{point}"));
             Run::new(0, &Report { violated: points.iter().map(name).collect(), ..report }).found_by
         };
         assert_eq!(found_by(Verdict::Ok, &[]), None);
         assert_eq!(found_by(Verdict::Harness, &[]), None);
-        let named = Report::broken(Verdict::Safety, "[rule/step] it is wrong".to_owned());
+        let named = Report {
+            findings: vec![Finding::of_check("rule/step", "it is wrong")],
+            ..Report::new(Verdict::Safety)
+        };
         assert_eq!(Run::new(0, &named).found_by.as_deref(), Some("rule/step"));
         assert_eq!(found_by(Verdict::Safety, &[1, 11]).as_deref(), Some("rule-1, rule-11"));
         assert_eq!(found_by(Verdict::Safety, &[]).as_deref(), Some("operator"));
         assert_eq!(found_by(Verdict::Liveness, &[]).as_deref(), Some("stuck"));
         assert_eq!(found_by(Verdict::Crash, &[3]).as_deref(), Some("crash"));
-        let run = Run::new(0, &Report::broken(Verdict::Liveness, String::new()));
+        let run = Run::new(0, &Report::new(Verdict::Liveness));
         assert_eq!(run.of_kept_plan().found_by.as_deref(), Some("stuck, plan"));
     }
 }

@@ -163,7 +163,7 @@ impl Story {
         let (sentence, details) = match report.verdict {
             Verdict::Ok => ("No invariant was violated.".to_owned(), Vec::new()),
             Verdict::Safety | Verdict::Liveness | Verdict::Crash | Verdict::Harness => {
-                split(&report.explanation)
+                split(&report.explanation())
             }
         };
         let fault = |fault: &Fault<Cause>| {

@@ -70,6 +70,15 @@ impl Finding {
         Self { text: text.into(), ..Self::default() }
     }
 
+    /// A finding of the check with this `label`: `invariant`, or `invariant/check`.
+    #[cfg(test)]
+    pub(crate) fn of_check(label: &str, text: &str) -> Self {
+        let mut names = label.split('/').map(str::to_owned);
+        let invariant = names.next();
+        let check = names.next();
+        Self { invariant, check, variant: Some(String::new()), ..Self::new(text) }
+    }
+
     /// A panic with this message.
     pub fn panic(location: Option<Location>, message: &str) -> Self {
         let place = location.as_ref().map(|at| format!(" at {at}")).unwrap_or_default();

@@ -1,7 +1,6 @@
 //! The result of one run: small, plain data that a child process hands to the sweep.
 
 pub(crate) mod damage;
-mod deprecated;
 pub(crate) mod finding;
 pub(crate) mod recording;
 pub(crate) mod steps;
@@ -39,10 +38,11 @@ pub(crate) const LATE: &str = "late:";
 pub struct Report {
     /// The verdict.
     pub verdict: Verdict,
-    /// The [findings](Self::findings) in words, one paragraph each. Empty if all is well.
-    pub explanation: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) findings: Vec<Finding>,
+    /// What further runs of the same plan have shown, a paragraph each.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) remarks: Vec<String>,
     /// True if shrinking cannot help: the run does not repeat, or its plan was kept for a purpose.
     #[serde(default, skip_serializing_if = "crate::plan::is_default")]
     pub(crate) stays_whole: bool,
@@ -170,12 +170,17 @@ impl Verdict {
 }
 
 impl Report {
-    /// A report with only a verdict, such as that of a run that did not end.
-    pub fn broken(verdict: Verdict, explanation: String) -> Self {
+    /// The report of a run that did not end, with one finding that says `why`.
+    pub fn broken(verdict: Verdict, why: String) -> Self {
+        Self { findings: vec![Finding::new(why)], ..Self::new(verdict) }
+    }
+
+    /// A report with only a verdict.
+    pub fn new(verdict: Verdict) -> Self {
         Self {
             verdict,
-            findings: deprecated::findings_of(&explanation),
-            explanation,
+            findings: Vec::new(),
+            remarks: Vec::new(),
             stays_whole: false,
             violated: BTreeMap::new(),
             digest: String::new(),
@@ -204,28 +209,22 @@ impl Report {
         &self.findings
     }
 
-    /// Replaces the findings, and writes the explanation from them.
+    /// Replaces the findings.
     pub fn set_findings(&mut self, findings: Vec<Finding>) {
         self.findings = findings;
-        self.explanation = self.findings_in_words();
     }
 
     /// Puts `finding` before all others, with its `verdict`.
     pub(crate) fn lead_with(&mut self, verdict: Verdict, finding: Finding) {
         self.verdict = verdict;
         self.findings.insert(0, finding);
-        self.explanation = self.findings_in_words();
     }
 
-    /// Takes the findings from the explanation, if a program has written that itself.
-    pub(crate) fn adopt_explanation(&mut self) {
-        if self.explanation != self.findings_in_words() {
-            self.findings = deprecated::findings_of(&self.explanation);
-        }
-    }
-
-    pub(crate) fn findings_in_words(&self) -> String {
-        Vec::from_iter(self.findings.iter().map(Finding::to_string)).join("\n\n")
+    /// The findings in words, one paragraph each. Empty if all is well.
+    pub fn explanation(&self) -> String {
+        let mut paragraphs = Vec::from_iter(self.findings.iter().map(Finding::to_string));
+        paragraphs.extend_from_slice(&self.remarks);
+        paragraphs.join("\n\n")
     }
 
     /// Counts cases of `check`: checked ones, or those that are exempt for a reason.

@@ -77,13 +77,6 @@ pub trait Workload: Send + 'static {
         std::future::ready(Vec::new())
     }
 
-    /// Has no effect: [`run`] has one plan, so there is nothing to choose.
-    #[doc(hidden)]
-    #[deprecated(note = "leave it out")]
-    fn branch(&mut self) -> Option<usize> {
-        None
-    }
-
     /// What injects the faults whose cause is [`Cause::Own`](crate::plan::Cause::Own).
     fn own_faults(&self) -> Option<Arc<dyn OwnFaults>> {
         None
@@ -252,7 +245,7 @@ pub(crate) fn run_with<W: Workload>(
         mutants: mutants.into_iter().map(str::to_owned).collect(),
         inputs: crate::host::inputs::Inputs::take(),
         start_ns,
-        ..Report::broken(verdict, String::new())
+        ..Report::new(verdict)
     };
     if let Some(faults) = injector {
         faults.count(&mut report);

@@ -171,7 +171,7 @@ mod tests {
     fn availability(runs: &[(u64, u64)]) -> Checks {
         let mut checks = Checks::default();
         for (checked, exempt) in runs {
-            let mut report = Report::broken(Verdict::Ok, String::new());
+            let mut report = Report::new(Verdict::Ok);
             let cases = [(None, *checked), (Some("node-down"), *exempt)];
             for (exemption, count) in cases.into_iter().filter(|(_, count)| *count > 0) {
                 report.count("availability", exemption, count);
@@ -195,7 +195,7 @@ mod tests {
     fn late_cases_are_among_the_checked_ones() {
         let mut checks = availability(&[(6, 1)]);
         assert_eq!(checks.late().count(), 0);
-        let mut report = Report::broken(Verdict::Ok, String::new());
+        let mut report = Report::new(Verdict::Ok);
         report.count("availability", None, 4);
         report.count_late("availability", 2);
         checks.add(&report);

@@ -30,12 +30,21 @@ pub struct FailedRun {
     pub again: String,
     /// What came of it.
     pub report: Report,
-    /// The kinds of faults and requests that its minimized plan has, if there is one.
-    pub needs: Option<String>,
+    /// What came of its minimized plan, if there is one. The run stays in its group, whichever
+    /// invariants that plan violates.
+    pub(crate) minimal: Option<Minimal>,
+}
+
+/// The run of a minimized plan.
+#[derive(Clone, Debug)]
+pub(crate) struct Minimal {
+    pub(crate) report: Report,
+    /// The kinds of faults and requests that the plan has.
+    pub(crate) needs: String,
 }
 
 impl FailedRun {
-    /// The kinds of faults and requests in `plan`, for [`needs`](Self::needs).
+    /// The kinds of faults and requests in `plan`.
     pub fn kinds_in(plan: &impl Plan) -> String {
         let faults: BTreeSet<String> = plan
             .faults()
@@ -47,38 +56,48 @@ impl FailedRun {
         faults.into_iter().chain(requests).collect::<Vec<_>>().join(" + ")
     }
 
-    /// What is wrong, for programs: the verdict, the numbers of the invariants or the first words,
-    /// and what it needs.
-    pub fn fingerprint(&self) -> String {
-        let points: Vec<String> = self.report.violated.keys().map(u8::to_string).collect();
-        self.describe(format!("point {}", points.join(", ")))
+    /// The report that explains the failure best.
+    fn shown(&self) -> &Report {
+        self.minimal.as_ref().map_or(&self.report, |minimal| &minimal.report)
     }
 
-    /// The fingerprint for people: invariants have their names.
-    pub(crate) fn title(&self) -> String {
+    /// Its findings and the evidence of the machines, in words.
+    fn explanation(&self) -> String {
+        self.shown().with_evidence(&self.shown().explanation())
+    }
+
+    /// What is wrong: the verdict, the invariants or else the first words, and what it needs.
+    pub fn fingerprint(&self) -> String {
         let names: Vec<&str> = self.report.violated.values().map(String::as_str).collect();
-        let lead = self.report.findings().first().filter(|lead| lead.location.is_none());
-        let Some((lead, error)) = lead.and_then(|lead| Some((lead, lead.error.as_ref()?))) else {
-            return self.describe(names.join(", "));
+        let what = if names.is_empty() {
+            self.shown().explanation().split_whitespace().take(4).collect::<Vec<_>>().join(" ")
+        } else {
+            names.join(", ")
         };
-        if !names.is_empty() {
-            return format!("{}: {}", self.describe(names.join(", ")), shorten(error, 120));
+        format!("{}: {what}{}", self.report.verdict.name(), self.needs())
+    }
+
+    /// The fingerprint, with the error that the program has printed.
+    pub(crate) fn title(&self) -> String {
+        let lead = self.shown().findings().first().filter(|lead| lead.location.is_none());
+        let Some((lead, error)) = lead.and_then(|lead| Some((lead, lead.error.as_ref()?))) else {
+            return self.fingerprint();
+        };
+        if !self.report.violated.is_empty() {
+            return format!("{}: {}", self.fingerprint(), shorten(error, 120));
         }
         let (verdict, end) = (self.report.verdict.name(), crate::page::split(&lead.text).0);
-        let needs = self.needs.as_ref().map(|needs| format!(", needs {needs}")).unwrap_or_default();
+        let needs = self.needs();
         let error = shorten(&error.replace('`', "'"), 160);
         format!("{verdict}: {}, after `{error}`{needs}", end.trim_end_matches('.'))
     }
 
-    fn describe(&self, invariants: String) -> String {
-        let Report { verdict, violated, explanation, .. } = &self.report;
-        let what = if violated.is_empty() {
-            explanation.split_whitespace().take(4).collect::<Vec<_>>().join(" ")
-        } else {
-            invariants
-        };
-        let needs = self.needs.as_ref().map(|needs| format!(", needs {needs}"));
-        format!("{}: {what}{}", verdict.name(), needs.unwrap_or_default())
+    /// The end of a title that says what the minimized plan has; empty if nothing.
+    fn needs(&self) -> String {
+        match &self.minimal {
+            Some(Minimal { needs, .. }) if !needs.is_empty() => format!(", needs {needs}"),
+            Some(_) | None => String::new(),
+        }
     }
 
     /// The findings that it may share with other runs of the same bug. All that follows a panic
@@ -176,8 +195,8 @@ impl Findings {
                 "verdict": first.verdict.name(),
                 "points": violated.keys().collect::<Vec<_>>(),
                 "invariants": violated.values().collect::<Vec<_>>(),
-                "explanation": first.with_evidence(&first.explanation),
-                "findings": first.findings(),
+                "explanation": findings[0].explanation(),
+                "findings": findings[0].shown().findings(),
                 "runs": runs,
             })
         };
@@ -226,7 +245,7 @@ impl Findings {
                 escape(&finding.run),
                 finding.report.real_ms as f64 / 1e3,
                 escape(&finding.fingerprint()),
-                escape(&finding.report.with_evidence(&finding.report.explanation)),
+                escape(&finding.explanation()),
                 escape(&finding.again),
             );
         }
@@ -275,7 +294,7 @@ impl Findings {
             let _infallible = write!(
                 text,
                 "\n### {title}{more}\n\n{}\n\nRun it again at this commit{plan}:\n\n{}\n",
-                block(&first.report.with_evidence(&first.report.explanation)),
+                block(&first.explanation()),
                 block(&first.again),
             );
         }
@@ -320,25 +339,34 @@ mod tests {
         ["lost-write", "", "convergence", "resurrection", "", "stale-read"][usize::from(point) - 1]
     }
 
-    fn finding(run: &str, points: &[u8], explanation: &str) -> FailedRun {
+    fn panic(at: &str, message: &str) -> Option<Finding> {
+        Some(Finding::panic(at.parse().ok(), message))
+    }
+
+    fn finding(run: &str, points: &[u8], lead: Option<Finding>) -> FailedRun {
         FailedRun {
             run: run.to_owned(),
             plan: PathBuf::from(format!("{run}.json")),
             again: format!("cargo sim replay {run}"),
             report: Report {
                 violated: points.iter().map(|point| (*point, name(*point).to_owned())).collect(),
-                ..Report::broken(Verdict::Safety, explanation.to_owned())
+                findings: Vec::from_iter(lead),
+                ..Report::new(Verdict::Safety)
             },
-            needs: None,
+            minimal: None,
         }
     }
 
     fn findings() -> Findings {
         Findings {
             failed: vec![
-                finding("7", &[1, 6], "[point 1] key b/k0: <lost> & \"gone\""),
-                finding("9", &[1, 6], "[point 1] key b/k3: lost"),
-                finding("12", &[], "panic at node/src/node.rs:3:1: \u{1b}planted"),
+                finding(
+                    "7",
+                    &[1, 6],
+                    Some(Finding::of_check("lost-write", "key b/k0: <lost> & \"gone\"")),
+                ),
+                finding("9", &[1, 6], Some(Finding::of_check("lost-write", "key b/k3: lost"))),
+                finding("12", &[], panic("node/src/node.rs:3:1", "\u{1b}planted")),
             ],
             passed: BTreeMap::from([("8".to_owned(), Duration::from_millis(120))]),
             digest: "00ff".to_owned(),
@@ -367,17 +395,18 @@ mod tests {
     #[test]
     fn one_bug_makes_one_group() {
         let mut failed = vec![
-            finding("0", &[1], ""),
-            finding("1", &[3], ""),
-            finding("2", &[6], ""),
-            finding("3", &[1, 6], ""),
-            finding("4", &[], "panic at a.rs:3:1: key 7"),
-            finding("5", &[1], "panic at a.rs:3:1: other words"),
-            finding("6", &[], "panic at a.rs:4:1: key 7"),
-            finding("7", &[], "node n1 is not ready"),
-            finding("8", &[], "node n2 is not ready"),
+            finding("0", &[1], None),
+            finding("1", &[3], None),
+            finding("2", &[6], None),
+            finding("3", &[1, 6], None),
+            finding("4", &[], panic("a.rs:3:1", "key 7")),
+            finding("5", &[1], panic("a.rs:3:1", "other words")),
+            finding("6", &[], panic("a.rs:4:1", "key 7")),
+            finding("7", &[], Some(Finding::new("node n1 is not ready"))),
+            finding("8", &[], Some(Finding::new("node n2 is not ready"))),
         ];
-        failed[0].needs = Some("crash + put".to_owned());
+        let report = Report::broken(Verdict::Crash, "it fails otherwise".to_owned());
+        failed[0].minimal = Some(Minimal { report, needs: "crash + put".to_owned() });
         let mut groups = Findings { failed, ..Findings::default() }.groups();
         groups.sort();
         assert_eq!(groups, [vec![0, 2, 3], vec![1], vec![4, 5], vec![6], vec![7, 8]]);
@@ -388,7 +417,7 @@ mod tests {
         let groups = |errors: &[String]| {
             let mut failed = Vec::new();
             for error in errors {
-                let mut run = finding("0", &[1], "");
+                let mut run = finding("0", &[1], None);
                 let lead = Finding::new("it fails").with_output(vec![error.clone()]);
                 run.report.set_findings(vec![Finding { invariant: Some(name(1).into()), ..lead }]);
                 failed.push(run);

@@ -91,7 +91,7 @@ mod tests {
             &[("wipe", 5, 6), ("repair", 0, 20)],
         ] {
             let spans: Vec<Span> = run.iter().map(|(k, a, b)| Span::new(k, *a, *b)).collect();
-            let mut report = Report::broken(Verdict::Ok, String::new());
+            let mut report = Report::new(Verdict::Ok);
             report.note_overlaps(&spans);
             overlaps.add(&report);
         }

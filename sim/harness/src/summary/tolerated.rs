@@ -107,8 +107,8 @@ mod tests {
     #[test]
     fn a_known_failure_hides_no_other_one() {
         let is_known = |verdict, known: &[(&str, &str)]| {
-            let mut report =
-                Report::broken(verdict, "db ends\n\n  torn\n  file\n\n[set] lost".to_owned());
+            let mut report = Report::broken(verdict, "db ends\n\n  torn\n  file".to_owned());
+            report.findings.push(crate::report::Finding::of_check("set", "lost"));
             report.violated.insert(1, "set".to_owned());
             let known =
                 Vec::from_iter(known.iter().map(|(check, text)| KnownFailure::new(check, text)));

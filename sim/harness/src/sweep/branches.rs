@@ -85,6 +85,6 @@ fn await_next(mut branches: Vec<Branch>) {
 }
 
 fn end_probe(state: u64) -> ! {
-    let report = Report { state: Some(state), ..Report::broken(Verdict::Ok, String::new()) };
+    let report = Report { state: Some(state), ..Report::new(Verdict::Ok) };
     process::finish(|| encode(&report))
 }

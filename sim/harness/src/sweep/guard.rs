@@ -43,11 +43,10 @@ pub fn guarded_with<T>(run: impl FnOnce() -> (Report, T)) -> (Report, Option<T>)
     panic::set_hook(Box::new(move |info| outer(info)));
     let panicked = std::mem::take(&mut *seen.lock().unwrap_or_else(PoisonError::into_inner)).first;
     let Ok((mut report, more)) = ended else {
-        let mut report = Report::broken(Verdict::Crash, String::new());
+        let mut report = Report::new(Verdict::Crash);
         report.set_findings(vec![panicked.unwrap_or(Finding::new("a panic without a message"))]);
         return (report, None);
     };
-    report.adopt_explanation();
     let Some(panicked) = panicked else { return (exempted(report), Some(more)) };
     let is_ours = report.events.contains_key(NOT_SIMULATED);
     report.lead_with(if is_ours { Verdict::Harness } else { Verdict::Crash }, panicked);
@@ -120,20 +119,24 @@ mod tests {
     // One test: the panic hook belongs to the whole process.
     #[test]
     fn panics_become_crashes_even_when_caught_on_the_way() {
-        let fine = || Report::broken(Verdict::Ok, String::new());
+        let fine = || Report::new(Verdict::Ok);
         assert_eq!(guarded(fine), fine());
 
         let escaped = guarded(|| panic!("the {} is gone", "table"));
         assert_eq!(escaped.verdict, Verdict::Crash);
-        assert!(escaped.explanation.starts_with("panic at "), "{}", escaped.explanation);
-        assert!(escaped.explanation.contains("guard.rs:"), "{}", escaped.explanation);
-        assert!(escaped.explanation.ends_with(": the table is gone"), "{}", escaped.explanation);
+        assert!(escaped.explanation().starts_with("panic at "), "{}", escaped.explanation());
+        assert!(escaped.explanation().contains("guard.rs:"), "{}", escaped.explanation());
+        assert!(
+            escaped.explanation().ends_with(": the table is gone"),
+            "{}",
+            escaped.explanation()
+        );
 
         let caught = guarded(move || {
             assert!(panic::catch_unwind(|| panic!("in a task")).is_err());
             Report { digest: "ab".to_owned(), ..fine() }
         });
         assert_eq!((caught.verdict, caught.digest.as_str()), (Verdict::Crash, "ab"));
-        assert!(caught.explanation.ends_with("in a task"), "{}", caught.explanation);
+        assert!(caught.explanation().ends_with("in a task"), "{}", caught.explanation());
     }
 }

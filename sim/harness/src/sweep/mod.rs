@@ -190,7 +190,7 @@ pub fn alone<T: Serialize + DeserializeOwned>(
     limit: Duration,
     job: impl FnOnce() -> T,
 ) -> io::Result<T> {
-    watched(limit, job, |_| {}).map_err(|report| io::Error::other(report.explanation))
+    watched(limit, job, |_| {}).map_err(|report| io::Error::other(report.explanation()))
 }
 
 /// Like [`alone`]. `progress` gets the simulated time so far, ten times a second.

@@ -66,7 +66,7 @@ fn after_the_faults_each_node_has_the_usual_time_to_get_ready() {
     let report = run(&sim(29, |role| role), &deploy("rollback"), true);
     assert_eq!((report.verdict, report.events["node_rolled_back"]), (Verdict::Ok, 3));
     let late = run(&sim(31, |role| role), &deploy("upgrade"), true);
-    assert!(late.explanation.contains("is not ready in time"), "{}", late.explanation);
+    assert!(late.explanation().contains("is not ready in time"), "{}", late.explanation());
 }
 
 #[test]

@@ -145,7 +145,12 @@ fn assert_occurs(sim: &Sim, name: &str) {
         faults.retain(|fault| fault["what"].get(name).is_some());
         !faults.is_empty() && {
             let (report, _) = run(sim, &plan);
-            assert_eq!(report.verdict, Verdict::Ok, "{name}, seed {seed}: {}", report.explanation);
+            assert_eq!(
+                report.verdict,
+                Verdict::Ok,
+                "{name}, seed {seed}: {}",
+                report.explanation()
+            );
             signs(name).iter().all(|sign| report.events.contains_key(*sign))
         }
     };

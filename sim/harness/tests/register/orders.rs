@@ -35,7 +35,7 @@ fn each_kind_of_fault_can_be_injected_and_ended() {
         let mut plans = (1..).map(|seed| sim.draw(seed));
         let plan = plans.find(|plan| plan.stage().nodes.iter().any(|node| node.zone > 1)).unwrap();
         let report = sim.run(&plan, Keeping::Nothing).0;
-        assert_eq!(report.verdict, Verdict::Ok, "{kind:?}: {}", report.explanation);
+        assert_eq!(report.verdict, Verdict::Ok, "{kind:?}: {}", report.explanation());
     }
 }
 

@@ -60,7 +60,7 @@ fn fault(for_ms: u64, what: Value) -> Value {
 
 #[track_caller]
 pub(super) fn assert_ends(report: &Report, verdict: Verdict, words: &str) {
-    assert!(report.verdict == verdict && report.explanation.contains(words), "{report:?}");
+    assert!(report.verdict == verdict && report.explanation().contains(words), "{report:?}");
 }
 
 /// What a read through each app comes to.

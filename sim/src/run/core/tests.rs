@@ -23,7 +23,7 @@ fn fault(at_ms: u64, for_ms: u64, kind: &str, node: &str) -> Value {
 
 /// The exemptions of the phase's checks in a run that passes.
 fn exemptions(report: &Report) -> Vec<&str> {
-    assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation);
+    assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation());
     let exempt =
         report.events.keys().filter_map(|name| name.strip_prefix("exempt:")?.split('/').nth(1));
     let checks = ["core-", "hint-time", "repair-time", "split-ends"];
@@ -55,7 +55,7 @@ fn a_slower_node_misses_its_bound() {
         let is_found = [40_000, 47_000, 54_000].into_iter().any(|ms| {
             let length = json!({"faults_ms": ms, "total_ms": ms});
             let report = run(3, &json!({"mutant": mutant, "faults": earlier, "length": length}));
-            report.explanation.contains(check)
+            report.explanation().contains(check)
         });
         assert!(is_found, "{mutant}");
     }

@@ -81,10 +81,11 @@ mod tests {
     fn lead(checks: &[Check], wrong: &[Finding], stuck: &[Finding]) -> (Verdict, String) {
         let violation = |check: &Check| Violation::new(*check, check.name.to_owned());
         let violations: Vec<_> = checks.iter().map(violation).collect();
-        let mut report = Report::broken(Verdict::Ok, String::new());
+        let mut report = Report::new(Verdict::Ok);
         Findings { violations: &violations, history: &History::default(), wrong, stuck }
             .write_to(&mut report);
-        let first = report.explanation.lines().next().unwrap().rsplit(' ').next().unwrap();
+        let explanation = report.explanation();
+        let first = explanation.lines().next().unwrap().rsplit(' ').next().unwrap();
         let story = story(&crate::plan::ClusterPlan::draw(1), report.clone(), &Record::default());
         assert!(story.sentence.to_lowercase().contains(first), "{first}: {}", story.sentence);
         (report.verdict, first.to_owned())

@@ -57,6 +57,6 @@ fn plan() -> ClusterPlan {
 #[test]
 fn partitions_move_while_clients_write_them_all_the_time() {
     let report = run_version(&plan(), Keeping::Nothing, None).report;
-    assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation);
+    assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation());
     assert!(report.events["writes_paused"] > 0, "no write had to wait: {:?}", report.events);
 }

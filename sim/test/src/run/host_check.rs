@@ -29,7 +29,8 @@ pub(crate) fn check_host() -> bool {
             report.digest
         ));
     } else {
-        let why = report.explanation.lines().next().unwrap_or_default();
+        let explanation = report.explanation();
+        let why = explanation.lines().next().unwrap_or_default();
         output::line(&format!("host       it cannot run guests ({processor})\n  {why}"));
     }
     let leaks = Vec::from_iter(report.leaks()).join(", ");

@@ -217,10 +217,9 @@ impl<'a, S: Subject> Results<'a, S> {
             real_ms: report.cpu_ms,
             damage: report.damage.clone(),
             findings: report.findings.clone(),
-            explanation: report.explanation.clone(),
-            ..Report::broken(report.verdict, String::new())
+            ..Report::new(report.verdict)
         };
-        Ok(FailedRun { run, again: self.cli.replay_line(&file), plan: file, report, needs: None })
+        Ok(FailedRun { run, again: self.cli.replay_line(&file), plan: file, report, minimal: None })
     }
 
     /// The first one of a group is printed at once.
@@ -431,8 +430,7 @@ impl<'a, S: Subject> Results<'a, S> {
         CiFiles { findings, known, summary, skipped, own: &own, remarks }
             .write(&self.arguments.outputs())?;
 
-        let mut story =
-            Story::new(trial, Report::broken(self.verdict(), String::new()), Vec::new());
+        let mut story = Story::new(trial, Report::new(self.verdict()), Vec::new());
         (story.sentence, story.details) = (line.to_owned(), details);
         story.sequence = coverage.sequence(&trial.stage());
         self.write_page(&story)

@@ -70,10 +70,9 @@ impl Mask for Finding {
 
 impl Mask for Report {
     fn mask(&mut self) {
-        let is_from_findings = self.explanation == self.findings_in_words();
         let Self {
-            explanation,
             findings,
+            remarks,
             evidence,
             damage,
             // These were masked when they were decoded.
@@ -97,8 +96,8 @@ impl Mask for Report {
             tests: _,
             state: _,
         } = self;
-        explanation.mask();
         findings.mask();
+        remarks.mask();
         for excerpt in evidence {
             excerpt.title.mask();
             excerpt.lines.mask();
@@ -107,10 +106,6 @@ impl Mask for Report {
         if let Some(damage) = damage {
             damage.sentence.mask();
             damage.caveats.mask();
-        }
-        // The explanation has the names of the checks too.
-        if is_from_findings {
-            self.explanation = self.findings_in_words();
         }
     }
 }
