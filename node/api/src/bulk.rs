@@ -51,6 +51,6 @@ pub(crate) struct Outcome {
 pub(crate) struct Imported {
     #[serde(flatten)]
     imported: data::Imported<Outcome>,
-    /// False if nodes of an earlier release may give out ETags below those of the request.
+    /// Always true: new ETags are higher than those of the request.
     etags_rise: bool,
 }

@@ -60,7 +60,7 @@ bodies! {
         pub health: String,
         /// How long it has had that status.
         pub since_ms: Option<u64>,
-        /// report, earlier version, or none.
+        /// report, or none.
         pub answers: String,
         /// The reads of its clients.
         pub reads: Option<Traffic>,

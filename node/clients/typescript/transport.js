@@ -26,14 +26,13 @@ export function canRequest(path) {
 
 /**
  * A proxy may repeat a PUT or DELETE, and hide that the first one has worked. So those travel as
- * a POST. An earlier release refuses that with 405, and then gets the method itself.
+ * a POST.
  * @type {typeof exchange}
  */
 export async function exchangeOnce(origin, path, query, message) {
   if (message.method === "PUT" || message.method === "DELETE") {
     const headers = { ...message.headers, "Write-Method": message.method };
-    const response = await exchange(origin, path, query, { ...message, method: "POST", headers });
-    if (response.status !== 405) return response;
+    return exchange(origin, path, query, { ...message, method: "POST", headers });
   }
   return exchange(origin, path, query, message);
 }

@@ -1,8 +1,7 @@
 //! Format levels: which encodings a node can read.
 //!
-//! A node writes a new format only once all members can read it, so each process announces its
-//! level in gossip. Nodes of level 0 drop a datagram with an unknown field. The level is therefore
-//! a part of the process nonce, which they store and relay unchanged:
+//! Each process announces its level in gossip and in handshakes, as a part of its nonce. A node
+//! sends a newer format only to peers of that level, and refuses peers below [`FormatLevel::OLDEST`].
 //!
 //! ```text
 //! marker (24 bits) | level (4 bits) | random (36 bits)
@@ -15,43 +14,20 @@
 #[doc(hidden)]
 pub struct FormatLevel(pub u64);
 
-/// What is known about the members' ability to read a format.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(hidden)]
-pub enum Support {
-    /// All members can read it.
-    All,
-    /// A member runs an earlier release.
-    Partial,
-    /// This owner was never heard of, so its release is unknown.
-    Unknown(String),
-}
-
 const MARKER: u64 = 0xf0_57a2;
 const LEVEL_BITS: u32 = 4;
 const LEVEL_MASK: u64 = (1 << LEVEL_BITS) - 1;
 const RANDOM_BITS: u32 = 36;
 
 impl FormatLevel {
-    /// Siblings may carry the stamp of a [renewal](super::object::renewal).
-    #[doc(hidden)]
-    pub const RENEWALS: Self = Self(1);
-    /// Peers may send the requests of `rpc::message::extension`.
-    #[doc(hidden)]
-    pub const EXTENSIONS: Self = Self(2);
-    /// A ring may have a [catalog](super::catalog) of bucket policies, and commands for registers
-    /// carry their sender's clock.
-    #[doc(hidden)]
-    pub const CATALOG: Self = Self(3);
-    /// Gossip and handshakes may carry the [id of the cluster](super::membership::ClusterId).
-    #[doc(hidden)]
-    pub const CLUSTER_ID: Self = Self(4);
-    /// A notice in gossip may have its sender's seeds and configured cluster id.
-    #[doc(hidden)]
-    pub const DEPLOYMENTS: Self = Self(5);
+    /// The requests for a report and for watermarks have tags of their own.
+    pub const REPORT_TAGS: Self = Self(6);
     /// The level of this program.
-    #[doc(hidden)]
-    pub const CURRENT: Self = Self::DEPLOYMENTS;
+    pub const CURRENT: Self = Self::REPORT_TAGS;
+    /// The level of the oldest release from which an upgrade is rolling.
+    pub const OLDEST: Self = Self(5);
+    /// The version of that release.
+    pub const OLDEST_RELEASE: &str = "0.1.2";
 
     /// Returns a process nonce that announces this level.
     #[doc(hidden)]
@@ -82,6 +58,6 @@ mod tests {
                 assert_eq!(FormatLevel::of_nonce(level.nonce(random)), level);
             }
         }
-        assert_eq!(FormatLevel::RENEWALS.nonce(u64::MAX), 0xf057_a21f_ffff_ffff);
+        assert_eq!(FormatLevel(1).nonce(u64::MAX), 0xf057_a21f_ffff_ffff);
     }
 }

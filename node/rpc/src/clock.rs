@@ -1,23 +1,12 @@
 //! The wall clock of a peer. It comes with the response to each ping of the connection.
-//!
-//! That response is a [`Reply::Report`] of four numbers of eight bytes: the clock, the highest
-//! timestamp that the peer has in a last-write-wins bucket, the floor of its registers, and the
-//! state of its disk. A fifth is by how many microseconds most of its links lag, if they do.
-//! Earlier releases send and read fewer. Callers from [`FormatLevel::CATALOG`] on take any reply
-//! for a pong. Earlier ones get a plain pong.
 
-use super::identity::PeerInfo;
-use super::message::Reply;
 use starling_domain::clocks::{Interval, LocalTime, REPORTED_MS, Reading};
-use starling_domain::formats::FormatLevel;
 use starling_runtime::time;
 
 /// What is known of one peer's clock.
 #[derive(Default)]
 pub(super) struct PeerClock {
     pub(super) reading: Option<Reading>,
-    /// True if its last pong had no clock: it runs an earlier release.
-    pub(super) is_withheld: bool,
     pub(super) highest_stamp_ms: u64,
     /// The floor of its registers, and when the ping for it was sent.
     pub(super) floor: Option<(u64, LocalTime)>,
@@ -31,31 +20,6 @@ pub fn local_time() -> LocalTime {
     let first = read();
     // A pause between the two would look like a suspend.
     if time::now().since(first.monotonic).as_millis() > 0 { read() } else { first }
-}
-
-/// The response to a ping of `caller`.
-pub(super) fn pong(caller: &PeerInfo, [highest_stamp_ms, floor, disk, lag_us]: [u64; 4]) -> Reply {
-    let mut numbers = vec![time::wall_clock_ms(), highest_stamp_ms, floor, disk];
-    if lag_us > 0 {
-        numbers.push(lag_us);
-    }
-    match FormatLevel::of_nonce(caller.sighting.process) >= FormatLevel::CATALOG {
-        true => Reply::Report(numbers.into_iter().flat_map(u64::to_be_bytes).collect()),
-        false => Reply::Pong,
-    }
-}
-
-/// The numbers that `pong` carries. Missing ones are 0.
-pub(super) fn of_pong(pong: Reply) -> Option<[u64; 5]> {
-    let Reply::Report(bytes) = pong else { return None };
-    let mut numbers = bytes.as_chunks().0.iter().copied().map(u64::from_be_bytes);
-    Some([
-        numbers.next()?,
-        numbers.next().unwrap_or(0),
-        numbers.next().unwrap_or(0),
-        numbers.next().unwrap_or(0),
-        numbers.next().unwrap_or(0),
-    ])
 }
 
 impl PeerClock {

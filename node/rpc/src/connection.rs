@@ -18,7 +18,7 @@ use super::frame::{self, FrameError, FrameReader, Kind};
 use super::identity::{PeerInfo, Sighting};
 use super::introduction::{self, HANDSHAKE_BYTES_MAX, HandshakeError, HandshakeRefusal};
 use super::lock;
-use super::message::{self, Body, Reply, Request};
+use super::message::{self, Reply, Request};
 use super::outbox::{self, Outbox};
 use super::reconnect::PING;
 use super::server::{Handled, Inner, count};
@@ -230,16 +230,9 @@ impl Connection {
     ) -> Result<bool, DecodeError> {
         let counters = &self.server.counters;
         let ((number, fence), head, request) = message::decode_request(payload, arrived)?;
-        if let Body::Request(Request::Ping(_)) = request {
-            if number == PING && head.request_id > 0 {
-                self.server.handler.note_clock(&self.peer, head.request_id);
-            }
+        if let Request::Ping(_) = request {
             let pong = if number == PING {
-                let handler = &self.server.handler;
-                let disk = handler.disk_state().word();
-                let lag_us = handler.onward_lag().as_micros() as u64;
-                let numbers = [handler.highest_stamp_ms(), handler.floor(), disk, lag_us];
-                super::clock::pong(&self.peer, numbers)
+                Reply::Status(self.server.handler.status())
             } else {
                 Reply::Pong
             };
@@ -250,9 +243,9 @@ impl Connection {
             count(&counters.late);
             return Ok(true);
         }
-        let is_repair = matches!(request, Body::Request(Request::Exchange(_)))
-            && !mutant("writes-crowd-out-repair");
-        let is_report = matches!(request, Body::Request(Request::GetReport(_)));
+        let is_repair =
+            matches!(request, Request::Exchange(_)) && !mutant("writes-crowd-out-repair");
+        let is_report = matches!(request, Request::GetReport(_) | Request::GetWatermarks(_));
         let headroom = if is_report {
             REPORT_HEADROOM
         } else if is_repair {
@@ -262,15 +255,9 @@ impl Connection {
         };
         let caller = Caller { connection: self, number, deadline: head.deadline, headroom };
         let handler = &self.server.handler;
-        let handled = match request {
-            Body::Request(request) => match handler.admit(fence, &self.peer, &request) {
-                Ok(()) => handler.handle(head, &caller, request),
-                Err(refusal) => Handled::Now(Err(refusal)),
-            },
-            Body::Extension(request) => {
-                let handled = handler.handle_extension((head, fence), &caller, request);
-                handled.ok_or(DecodeError::Invalid("request tag"))?
-            }
+        let handled = match handler.admit(fence, &self.peer, &request) {
+            Ok(()) => handler.handle(head, &caller, request),
+            Err(refusal) => Handled::Now(Err(refusal)),
         };
         let work = match handled {
             Handled::Now(reply) => return Ok(self.reply(number, &reply)),

@@ -57,9 +57,6 @@ pub trait Directory: Send + Sync {
     /// The last address of the member `name`.
     fn address(&self, name: &str) -> Option<SocketAddr>;
 
-    /// The format level of its last process.
-    fn level(&self, name: &str) -> Option<FormatLevel>;
-
     /// The id of this node's cluster; `None`: it has none yet.
     fn cluster_id(&self) -> Option<ClusterId>;
 
@@ -103,7 +100,7 @@ impl LocalInfo {
     pub fn new(cluster: &str, name: &str, node: NodeId, generation: u64) -> Self {
         assert!(cluster.len() <= NAME_BYTES_MAX, "cluster name is too long: {cluster}");
         assert!(name.len() <= NAME_BYTES_MAX, "member name is too long: {name}");
-        let process = rng::fork("rpc process nonce").next_u64();
+        let process = FormatLevel::CURRENT.nonce(rng::fork("rpc process nonce").next_u64());
         let sighting = Sighting { node, generation, process };
         let (met, warned, arrivals, fence, terms) = Default::default();
         let (cluster, name) = (cluster.into(), name.into());
@@ -310,8 +307,6 @@ pub struct PeerInfo {
     /// The newest process of this node that it had seen before this connection; `None`: none. See
     /// [`LocalInfo::is_outdated_by`].
     pub saw_us: Option<Sighting>,
-    /// True if it said that it knows [`Watch`](super::message::Watch). Only the called side does.
-    pub can_watch: bool,
 }
 
 #[cfg(test)]

@@ -10,8 +10,7 @@
 //! So a wrong address in a configuration file, a node of another cluster on a reused address, or a
 //! node of another version shows on both sides before the first request.
 //!
-//! The cluster id follows the other fields, unless the receiver runs an earlier release. That would
-//! refuse the frame.
+//! A peer that is older than the [last release](FormatLevel::OLDEST) is refused.
 //!
 //! Nodes with different conflict policies must not exchange data: one would drop values that the
 //! other keeps, and between them a key could lose every value. The module `terms` says when they
@@ -39,9 +38,7 @@ pub const NAME_BYTES_MAX: usize = 255;
 /// The longest frame of a handshake, in bytes. It bounds the memory that an unknown caller can use.
 pub(super) const HANDSHAKE_BYTES_MAX: usize = 2048;
 
-/// Says in a welcome that its sender knows [`Watch`](super::message::Watch). It stands in the place
-/// of the caller's own name, which older versions send there and no version needs. No member can
-/// have this name.
+/// What a welcome has in the field `to`. Release 0.1.2 sends no watches to a peer without it.
 const KNOWS_WATCH: &str = "+watch";
 
 /// The identity that each side sends.
@@ -51,8 +48,7 @@ pub struct Introduction {
     pub cluster: String,
     /// The sender's member name.
     pub name: String,
-    /// The member name that the sender expects on the other side. In a welcome: what the sender
-    /// knows beyond the first release.
+    /// The member name that the sender expects on the other side. A welcome has a constant here.
     pub to: String,
     /// The sender's id, generation and random number.
     pub sighting: Sighting,
@@ -83,11 +79,8 @@ pub enum HandshakeRefusal {
         /// The called node's name.
         name: String,
     },
-    /// The called node's buckets have other conflict policies, or it prunes contexts differently.
-    #[error(
-        "its conflict rules differ: set `limits.vector_*` alike, and with an earlier release \
-         `buckets` too"
-    )]
+    /// The called node prunes contexts differently.
+    #[error("its conflict rules differ: set `limits.vector_*` alike")]
     OtherPolicies,
     /// The called node knows no member of the caller's name.
     #[error("it knows no member of this name: add it to its configuration")]
@@ -134,6 +127,15 @@ pub enum HandshakeError {
     /// The other side refused this node.
     #[error("refused by the peer: {0}")]
     Refused(HandshakeRefusal),
+    /// The other side is too old for a rolling upgrade to this release.
+    #[error(
+        "member \"{name}\" runs a release before {release}: upgrade the whole cluster to {release} first",
+        release = FormatLevel::OLDEST_RELEASE
+    )]
+    OldRelease {
+        /// The member name that it sent.
+        name: String,
+    },
     /// This node refused the other side.
     #[error("refused member \"{name}\" of cluster \"{cluster}\", with the reason: {refusal}")]
     CallerRefused {
@@ -156,8 +158,7 @@ pub(super) async fn call<S: AsyncRead + AsyncWrite + Unpin>(
 ) -> Result<PeerInfo, HandshakeError> {
     let newest = |seen: Sighting| local.newest_of(seen.node);
     let hello = introduction(local, to, local.last_seen(to).and_then(newest));
-    let level = local.directory.as_ref().and_then(|members| members.level(to));
-    let id = id_for(local, level.unwrap_or(FormatLevel::CURRENT));
+    let id = cluster_id(local);
     send(stream, Kind::Hello, |out| hello.encode_with(id, out)).await?;
     let (kind, payload) = receive(stream, frames).await?;
     match kind {
@@ -170,13 +171,16 @@ pub(super) async fn call<S: AsyncRead + AsyncWrite + Unpin>(
         }
     }
     let (other, their_id) = Introduction::decode_with_id(&payload)?;
+    if other.is_too_old() {
+        return Err(HandshakeError::OldRelease { name: other.name });
+    }
     let refusal = if other.cluster != local.cluster() {
         HandshakeRefusal::OtherCluster { cluster: other.cluster }
     } else if other.name != to {
         HandshakeRefusal::OtherMember { name: other.name }
     } else if let Some(refusal) = refusal_by_id(local, &other, their_id, their_id) {
         refusal
-    } else if !local.terms().accepts(local.policies(), &other.sighting, other.policies) {
+    } else if !local.terms().accepts(local.policies(), other.policies) {
         HandshakeRefusal::OtherPolicies
     } else {
         let peer = met(local, other, addr);
@@ -219,16 +223,18 @@ pub(super) async fn answer<S: AsyncRead + AsyncWrite + Unpin>(
             return Err(error);
         }
     };
-    let own_id = id_for(local, FormatLevel::of_nonce(other.sighting.process));
-    let policies = local.terms().welcome(local.policies(), &other.sighting, other.policies);
+    if other.is_too_old() {
+        // It can read no better reason.
+        refuse(stream, &HandshakeRefusal::OtherVersion { speaks: VERSION }).await?;
+        return Err(HandshakeError::OldRelease { name: other.name });
+    }
+    let own_id = cluster_id(local);
     let refusal = if other.cluster != local.cluster() {
         Some(HandshakeRefusal::OtherCluster { cluster: local.cluster().to_owned() })
     } else if other.to != local.name() {
         Some(HandshakeRefusal::OtherMember { name: local.name().to_owned() })
     } else if let Some(refusal) = refusal_by_id(local, &other, their_id, own_id) {
         Some(refusal)
-    } else if policies.is_none() {
-        Some(HandshakeRefusal::OtherPolicies)
     } else {
         admit(&other.name, &other.sighting).err()
     };
@@ -242,14 +248,13 @@ pub(super) async fn answer<S: AsyncRead + AsyncWrite + Unpin>(
     }
     local.terms().note(&other.name, other.policies != local.policies());
     let mut welcome = introduction(local, KNOWS_WATCH, local.newest_of(other.sighting.node));
-    welcome.policies = policies.unwrap_or(welcome.policies);
+    welcome.policies = local.terms().welcome(local.policies(), other.policies);
     send(stream, Kind::Welcome, |out| welcome.encode_with(own_id, out)).await?;
     Ok(met(local, other, addr))
 }
 
-/// The cluster id that is sent to a peer of this `level`.
-fn id_for(local: &LocalInfo, level: FormatLevel) -> Option<ClusterId> {
-    local.directory.as_ref()?.cluster_id().filter(|_| level >= FormatLevel::CLUSTER_ID)
+fn cluster_id(local: &LocalInfo) -> Option<ClusterId> {
+    local.directory.as_ref()?.cluster_id()
 }
 
 /// Why `other`, which has sent the id `theirs`, is refused. A refusal names the `called` side's id.
@@ -292,9 +297,8 @@ fn introduction(local: &LocalInfo, to: &str, saw_you: Option<Sighting>) -> Intro
 
 fn met(local: &LocalInfo, other: Introduction, addr: SocketAddr) -> PeerInfo {
     local.meet(&other.name, other.sighting);
-    let Introduction { name, sighting, saw_you, to, .. } = other;
-    let can_watch = to == KNOWS_WATCH;
-    PeerInfo { name: Arc::from(name), sighting, addr, saw_us: saw_you, can_watch }
+    let Introduction { name, sighting, saw_you, .. } = other;
+    PeerInfo { name: Arc::from(name), sighting, addr, saw_us: saw_you }
 }
 
 async fn send(
@@ -332,6 +336,10 @@ async fn receive(
 }
 
 impl Introduction {
+    fn is_too_old(&self) -> bool {
+        FormatLevel::of_nonce(self.sighting.process) < FormatLevel::OLDEST
+    }
+
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         for name in [&self.cluster, &self.name, &self.to] {
             out.put_block(name.as_bytes());
@@ -503,7 +511,7 @@ mod tests {
         04       it has no connections left
         05       it is stopping
         06       it could not read the hello
-        07       its conflict rules differ: set `limits.vector_*` alike, and with an earlier release `buckets` too
+        07       its conflict rules differ: set `limits.vector_*` alike
         "#);
     }
 

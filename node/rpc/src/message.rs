@@ -8,13 +8,11 @@
 //! reply     number u64 | tag u8 | fields
 //! ```
 //!
+//! Several replies share the tag of a block, so only the request tells how to read one of those.
+//!
 //! The caller numbers its requests, and the other side sends the number back with the reply.
 //! Keys, objects and contexts have the encodings of [`domain`](starling_domain). Every message has
 //! exactly one encoding. Deadlines travel as the time that remains, since clocks differ.
-
-// Release 4ed1480 had it here.
-#[doc(hidden)]
-pub use starling_domain::refusal::Refusal;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,10 +23,12 @@ use super::frame::{self, FrameError, Kind};
 use starling_domain::anti_entropy::message as anti_entropy;
 use starling_domain::causality::{CausalContext, Dot, decode_dot, encode_dot};
 use starling_domain::codec::{DecodeError, Decoder, Encode};
-use starling_domain::formats::FormatLevel;
 use starling_domain::listing::Page;
 use starling_domain::listing::bucket::BucketPage;
+use starling_domain::listing::census::Usage;
 use starling_domain::object::Object;
+use starling_domain::refusal::Refusal;
+use starling_domain::register::command::Outcome;
 use starling_domain::ring::{NodeIndex, ReplicaId};
 use starling_domain::tombstones::message as tombstones;
 use starling_runtime::time::Instant;
@@ -36,29 +36,28 @@ use starling_runtime::time::Instant;
 mod calls;
 #[doc(hidden)]
 pub mod catalog;
-#[doc(hidden)]
-pub mod extension;
+pub mod census;
 #[doc(hidden)]
 pub mod floor;
 #[doc(hidden)]
 pub mod outline;
 #[doc(hidden)]
 pub mod register;
-mod report;
+pub mod report;
 pub mod ring;
-#[doc(hidden)]
-pub mod watermarks;
 mod write;
 
 pub use calls::{
     CollectTombstones, DeliverHint, Exchange, Fetch, FetchHinted, FindWrite, KeepHint, List,
     ListBucket, Ping, Replicate, Request, StoreFar, Watch,
 };
-pub use report::GetReport;
+pub use report::{GetReport, NodeStatus};
 pub use write::{Forwarded, WriteRequest};
 
 /// Tag of a reply that is a refusal.
 const REFUSED: u8 = 6;
+/// Tag of the replies whose fields are in a block.
+const BLOCK: u8 = 13;
 
 /// A request, as its sender sees it.
 pub trait Call {
@@ -68,21 +67,40 @@ pub trait Call {
     /// Appends the tag and the fields.
     fn encode(&self, out: &mut Vec<u8>);
 
-    /// Takes the reply out of what came; `None`: that belongs to another request.
-    fn reply(from: Reply) -> Option<Self::Reply>;
+    /// Takes a reply that has its own tag out of what came; `None`: it belongs to another request.
+    fn reply(_from: Reply) -> Option<Self::Reply> {
+        None
+    }
 
-    /// The lowest format level of peers that know this request.
-    #[doc(hidden)]
-    fn level(&self) -> FormatLevel {
-        FormatLevel(0)
+    /// Reads a reply that comes in a block. A later release may have appended fields.
+    ///
+    /// # Errors
+    /// The block is no reply to this request.
+    fn decode_block(_from: &mut Decoder<'_>) -> Result<Self::Reply, DecodeError> {
+        Err(DecodeError::Invalid("reply tag"))
+    }
+
+    /// The request id of the ping that stands for this request at a peer of release 0.1.2.
+    fn ping_id(&self) -> Option<u64> {
+        None
     }
 }
 
-/// The body of a request, as it arrives.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Body {
-    Request(Request),
-    Extension(extension::Extension),
+/// A reply as it arrives, before its request is known.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Received {
+    Tagged(Reply),
+    Block(Vec<u8>),
+}
+
+impl Received {
+    /// The reply to a request `C`; `None`: it belongs to another request.
+    pub(super) fn reply_to<C: Call>(self) -> Option<C::Reply> {
+        match self {
+            Self::Tagged(reply) => C::reply(reply),
+            Self::Block(bytes) => C::decode_block(&mut Decoder::new(&bytes)).ok(),
+        }
+    }
 }
 
 /// The part that all requests have.
@@ -94,7 +112,7 @@ pub struct RequestHead {
     pub deadline: Instant,
 }
 
-/// Any reply, as it crosses the wire. Senders of requests see [`Call::Reply`] instead.
+/// Any reply, as its sender gives it. Senders of requests see [`Call::Reply`] instead.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
     /// To [`Ping`].
@@ -119,8 +137,28 @@ pub enum Reply {
     ListedBucket(BucketPage),
     /// To a request about the [ring].
     Ring(ring::RingReply),
-    /// To [`GetReport`].
+    /// To the [`Ping`] with which a connection watches its peer.
+    Status(NodeStatus),
+    /// To [`GetReport`]: JSON.
     Report(Vec<u8>),
+    /// To [`GetWatermarks`](report::GetWatermarks).
+    Watermarks(Vec<report::PartitionMark>),
+    /// To [`GetCensus`](census::GetCensus).
+    Census(Option<Vec<Usage>>),
+    /// To [`Vote`](register::Vote).
+    Voted(register::Voted),
+    /// To [`Propose`](register::Propose).
+    Proposed(Outcome),
+    /// To [`GetStanding`](register::GetStanding).
+    Standings(register::Standings),
+    /// To [`RaiseFloor`](floor::RaiseFloor).
+    FloorRaised,
+    /// To [`GetRing`](catalog::GetRing).
+    LatestRing(Box<catalog::LatestRing>),
+    /// To [`AskVote`](catalog::AskVote).
+    RingVote(Box<catalog::RingVote>),
+    /// To [`Survey`](catalog::Survey).
+    Surveyed(Box<catalog::Surveyed>),
 }
 
 /// The copy that a replica holds of a key.
@@ -211,15 +249,15 @@ pub(super) fn encode_request(
 pub(super) fn decode_request(
     payload: &[u8],
     now: Instant,
-) -> Result<((u64, u32), RequestHead, Body), DecodeError> {
+) -> Result<((u64, u32), RequestHead, Request), DecodeError> {
     let mut from = Decoder::new(payload);
     let number = from.u64("number")?;
     let request_id = from.u64("request id")?;
     let remaining = Duration::from_millis(from.varint("remaining time")?);
-    let request = match from.rest().first() {
-        Some(extension::FIRST_TAG..) => Body::Extension(extension::Extension::decode(&mut from)?),
-        Some(_) | None => Body::Request(report::or_report(Request::decode(&mut from)?, request_id)),
-    };
+    let mut request = Request::decode(&mut from)?;
+    if let Request::Ping(_) = request {
+        request = report::of_ping(request_id);
+    }
     let fence = match from.remaining() {
         0 => 0,
         _ => match from.varint_u32("fence")? {
@@ -257,12 +295,15 @@ pub(super) fn encode_reply(
 }
 
 /// Reads the payload of a reply frame: the number that the request had, and the body.
-pub(super) fn decode_reply(payload: &[u8]) -> Result<(u64, Result<Reply, Refusal>), DecodeError> {
+pub(super) fn decode_reply(
+    payload: &[u8],
+) -> Result<(u64, Result<Received, Refusal>), DecodeError> {
     let mut from = Decoder::new(payload);
     let number = from.u64("number")?;
     let reply = match from.u8("reply tag")? {
         REFUSED => Err(Refusal::decode(&mut from)?),
-        tag => Ok(Reply::decode(tag, &mut from)?),
+        BLOCK => Ok(Received::Block(from.block("reply")?.to_vec())),
+        tag => Ok(Received::Tagged(Reply::decode(tag, &mut from)?)),
     };
     from.finish()?;
     Ok((number, reply))
@@ -320,7 +361,23 @@ impl Reply {
                 out.put_u8(11);
                 reply.encode(out);
             }
-            Self::Report(report) => report::encode_reply(report, out),
+            Self::Status(status) => put_in_block(out, |block| status.encode(block)),
+            Self::Report(json) => put_in_block(out, |block| block.put_slice(json)),
+            Self::Watermarks(marks) => {
+                put_in_block(out, |block| report::encode_marks(marks, block))
+            }
+            Self::Census(census) => {
+                put_in_block(out, |block| census::encode(census.as_deref(), block))
+            }
+            Self::Voted(voted) => put_in_block(out, |block| voted.encode(block)),
+            Self::Proposed(outcome) => {
+                put_in_block(out, |block| register::encode_outcome(outcome, block))
+            }
+            Self::Standings(standings) => put_in_block(out, |block| standings.encode(block)),
+            Self::FloorRaised => put_in_block(out, |_| {}),
+            Self::LatestRing(ring) => put_in_block(out, |block| ring.encode(block)),
+            Self::RingVote(vote) => put_in_block(out, |block| vote.encode(block)),
+            Self::Surveyed(surveyed) => put_in_block(out, |block| surveyed.encode(block)),
             Self::Found(FoundWrite { dot, object }) => {
                 out.put_u8(10);
                 encode_dot(*dot, out);
@@ -365,7 +422,6 @@ impl Reply {
             9 => Self::Listed(Page::decode(from)?),
             14 => Self::ListedBucket(BucketPage::decode(from)?),
             11 => Self::Ring(ring::RingReply::decode(from)?),
-            report::REPLY => report::decode_reply(from)?,
             10 => {
                 let dot = decode_dot(from)?;
                 Self::Found(FoundWrite { dot, object: Arc::new(Object::decode(from)?) })
@@ -373,6 +429,14 @@ impl Reply {
             _ => return Err(DecodeError::Invalid("reply tag")),
         })
     }
+}
+
+/// Appends a reply whose fields are in a block.
+fn put_in_block(out: &mut Vec<u8>, encode_fields: impl FnOnce(&mut Vec<u8>)) {
+    let mut block = Vec::new();
+    encode_fields(&mut block);
+    out.put_u8(BLOCK);
+    out.put_block(&block);
 }
 
 impl Stored {

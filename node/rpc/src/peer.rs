@@ -24,7 +24,7 @@ use super::error::{CallError, NotSent};
 use super::frame::{FrameReader, Kind};
 use super::identity::{LocalInfo, PeerInfo};
 use super::lock;
-use super::message::{self, Call, RequestHead};
+use super::message::{self, Call, NodeStatus, Ping, Received, RequestHead};
 use super::options::Options;
 use super::outbox::{self, Outbox};
 use super::pending::Pending;
@@ -32,6 +32,7 @@ use super::reconnect::{self, LinkError, PING, SignsOfLife};
 use super::status::{PeerCounters, PeerState, PeerStatus};
 use crate::tls::Stream;
 use starling_domain::clocks::{LocalTime, Reading};
+use starling_domain::codec::Decoder;
 use starling_domain::event;
 use starling_domain::formats::FormatLevel;
 use starling_domain::refusal::Refusal;
@@ -133,17 +134,11 @@ impl Peer {
         lock(&self.shared.channel).clock.reading
     }
 
-    /// True if it runs a release whose pongs have no clock.
-    #[doc(hidden)]
-    pub fn withholds_clock(&self) -> bool {
-        lock(&self.shared.channel).clock.is_withheld
-    }
-
     /// Pings the peer, or connects it, if its clock is unknown. True if a pong is to be expected.
     #[doc(hidden)]
     pub fn ask_for_clock(&self) -> bool {
         let is_known = self.clock().and_then(|reading| reading.at(clock::local_time())).is_some();
-        if is_known || self.withholds_clock() {
+        if is_known {
             return false;
         }
         if self.is_idle() {
@@ -160,8 +155,7 @@ impl Peer {
         lock(&self.shared.channel).clock.highest_stamp_ms
     }
 
-    /// The floor of the peer's registers, if a ping from `within` this time has brought it. Earlier
-    /// releases tell none, which counts as 0.
+    /// The floor of the peer's registers, if a ping from `within` this time has brought it.
     #[doc(hidden)]
     pub fn recent_floor(&self, within: Duration) -> Option<u64> {
         let now = clock::local_time();
@@ -169,7 +163,7 @@ impl Peer {
         let is_recent = |(_, sent): &(u64, LocalTime)| {
             now.monotonic.since(sent.monotonic) < within && !now.has_parted_since(*sent)
         };
-        told.floor.filter(is_recent).map(|(floor, _)| floor).or(told.is_withheld.then_some(0))
+        told.floor.filter(is_recent).map(|(floor, _)| floor)
     }
 
     /// Notes the wall clock that has just come with the response to a request from `sent`.
@@ -182,18 +176,6 @@ impl Peer {
     #[doc(hidden)]
     pub fn replies(&self) -> u64 {
         lock(&self.shared.channel).counters.replies
-    }
-
-    /// True if the peer knows [`Watch`](super::message::Watch). Nodes of the first release do not,
-    /// and close the connection when it comes.
-    pub fn can_watch(&self) -> bool {
-        lock(&self.shared.channel).info.as_ref().is_some_and(|info| info.can_watch)
-    }
-
-    /// The format level of the process that was connected last; `None`: there was none.
-    #[doc(hidden)]
-    pub fn level(&self) -> Option<FormatLevel> {
-        lock(&self.shared.channel).level()
     }
 
     /// Sets the address, `host:port`. Without a connection the next attempt goes there at once. A
@@ -450,9 +432,6 @@ impl Shared {
             }
             return Err(NotSent::NotConnected.into());
         }
-        if channel.level().is_some_and(|level| level < request.level()) {
-            return Err(NotSent::NotConnected.into());
-        }
         if channel.pending.len() >= options.in_flight_max
             || channel.outbox.queued_bytes() >= options.queue_bytes_max
         {
@@ -462,14 +441,24 @@ impl Shared {
         }
         let was_empty = channel.outbox.frames.is_empty();
         let number = channel.pending.insert(head.deadline, channel.outbox.position());
-        let encoded = message::encode_request(
-            number,
-            (head.request_id, self.local.fence().load(Ordering::Acquire)),
-            head.deadline.since(now),
-            request,
-            options.payload_bytes_max,
-            &mut channel.outbox.frames,
-        );
+        let fence = self.local.fence().load(Ordering::Acquire);
+        let remaining = head.deadline.since(now);
+        let bytes_max = options.payload_bytes_max;
+        let ping_id =
+            request.ping_id().filter(|_| channel.level() < Some(FormatLevel::REPORT_TAGS));
+        let out = &mut channel.outbox.frames;
+        let encoded = if let Some(ping_id) = ping_id {
+            message::encode_request(number, (ping_id, fence), remaining, &Ping, bytes_max, out)
+        } else {
+            message::encode_request(
+                number,
+                (head.request_id, fence),
+                remaining,
+                request,
+                bytes_max,
+                out,
+            )
+        };
         if encoded.is_err() {
             channel.pending.forget(number);
             return Err(NotSent::TooLarge { max: options.payload_bytes_max }.into());
@@ -494,7 +483,9 @@ impl Shared {
     fn on_reply(&self, payload: &[u8]) -> Result<(), LinkError> {
         let (number, reply) = message::decode_reply(payload)?;
         if number == PING {
-            self.on_clock(reply.ok().and_then(clock::of_pong));
+            if let Ok(Received::Block(status)) = reply {
+                self.on_status(NodeStatus::decode(&mut Decoder::new(&status))?);
+            }
             self.on_pong(time::now());
             return Ok(());
         }
@@ -643,7 +634,7 @@ impl<C: Call> Future for PendingReply<C> {
             CallState::Ended => return Poll::Pending,
         };
         self.state = CallState::Ended;
-        Poll::Ready(outcome.and_then(|reply| C::reply(reply).ok_or(CallError::WrongReply)))
+        Poll::Ready(outcome.and_then(|reply| reply.reply_to::<C>().ok_or(CallError::WrongReply)))
     }
 }
 

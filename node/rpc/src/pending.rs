@@ -11,7 +11,7 @@
 use std::task::{Context, Poll, Waker};
 
 use super::error::CallError;
-use super::message::Reply;
+use super::message::Received;
 use starling_runtime::mutant;
 use starling_runtime::time::Instant;
 
@@ -21,7 +21,7 @@ const SLOT_BITS: u32 = 20;
 pub(super) const SLOTS_MAX: usize = 1 << SLOT_BITS;
 
 /// The end of a call: a reply or an error.
-pub(super) type Outcome = Result<Reply, CallError>;
+pub(super) type Outcome = Result<Received, CallError>;
 
 #[derive(Debug, Default)]
 pub(super) struct Pending {
@@ -172,6 +172,7 @@ impl Pending {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::message::Reply;
     use std::sync::Arc;
 
     fn at(ns: u64) -> Instant {
@@ -188,10 +189,13 @@ mod tests {
         let first = pending.insert(at(10), 0);
         let second = pending.insert(at(10), 50);
         assert!(poll(&mut pending, second).is_pending());
-        assert!(pending.complete(second, Ok(Reply::Stored)).is_some());
-        assert!(pending.complete(second, Ok(Reply::Pong)).is_none(), "ended twice");
+        assert!(pending.complete(second, Ok(Received::Tagged(Reply::Stored))).is_some());
+        assert!(
+            pending.complete(second, Ok(Received::Tagged(Reply::Pong))).is_none(),
+            "ended twice"
+        );
         assert_eq!((pending.len(), pending.waiting()), (2, 1));
-        assert_eq!(poll(&mut pending, second), Poll::Ready(Ok(Reply::Stored)));
+        assert_eq!(poll(&mut pending, second), Poll::Ready(Ok(Received::Tagged(Reply::Stored))));
         assert!(poll(&mut pending, first).is_pending());
         assert_eq!((pending.len(), pending.waiting()), (1, 1));
     }
@@ -203,10 +207,10 @@ mod tests {
         pending.forget(gone);
         let next = pending.insert(at(10), 0);
         assert_eq!(gone % SLOTS_MAX as u64, next % SLOTS_MAX as u64, "the same slot");
-        assert!(pending.complete(gone, Ok(Reply::Stored)).is_none());
+        assert!(pending.complete(gone, Ok(Received::Tagged(Reply::Stored))).is_none());
         assert!(poll(&mut pending, next).is_pending());
-        assert!(pending.complete(u64::MAX, Ok(Reply::Stored)).is_none());
-        assert!(pending.complete(0, Ok(Reply::Stored)).is_none());
+        assert!(pending.complete(u64::MAX, Ok(Received::Tagged(Reply::Stored))).is_none());
+        assert!(pending.complete(0, Ok(Received::Tagged(Reply::Stored))).is_none());
     }
 
     #[test]

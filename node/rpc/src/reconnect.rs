@@ -32,7 +32,7 @@ use super::frame::{FrameError, FrameReader, Kind};
 use super::identity::PeerInfo;
 use super::introduction::{self, HANDSHAKE_BYTES_MAX, HandshakeError, HandshakeRefusal};
 use super::lock;
-use super::message::{self, Ping};
+use super::message::{self, NodeStatus, Ping};
 use super::options::Options;
 use super::peer::{Channel, Shared, run_connection};
 use super::status::PeerState;
@@ -174,6 +174,9 @@ async fn keep_connected(shared: &Shared) {
 
 /// True if the error lasts until an operator changes a configuration.
 fn needs_configuration(error: &LinkError) -> bool {
+    if let LinkError::Handshake(HandshakeError::OldRelease { .. }) = error {
+        return true;
+    }
     let LinkError::Handshake(HandshakeError::Refused(refusal)) = error else { return false };
     if matches!(refusal, HandshakeRefusal::UnknownMember) {
         // Gossip is about to tell the peer of a new node.
@@ -305,19 +308,15 @@ impl Shared {
         }
     }
 
-    /// Notes the numbers that have come with a pong, if any.
-    pub(super) fn on_clock(&self, told: Option<[u64; 5]>) {
+    /// Notes what has come with a pong.
+    pub(super) fn on_status(&self, status: NodeStatus) {
         let channel = &mut *lock(&self.channel);
-        channel.clock.is_withheld = told.is_none();
-        if let Some(([wall_ms, stamp_ms, floor, disk, onward_lag_us], signs)) =
-            told.zip(channel.signs_of_life.as_ref())
-        {
-            channel.clock.note(&self.name, wall_ms, signs.clock_asked);
-            self.disk.store(disk, Ordering::Relaxed);
-            self.onward_lag_us.store(onward_lag_us, Ordering::Relaxed);
-            channel.clock.highest_stamp_ms = stamp_ms;
-            channel.clock.floor = Some((floor, signs.clock_asked));
-        }
+        let Some(signs) = &channel.signs_of_life else { return };
+        channel.clock.note(&self.name, status.wall_ms, signs.clock_asked);
+        self.disk.store(status.disk, Ordering::Relaxed);
+        self.onward_lag_us.store(status.onward_lag_us, Ordering::Relaxed);
+        channel.clock.highest_stamp_ms = status.highest_stamp_ms;
+        channel.clock.floor = Some((status.floor, signs.clock_asked));
     }
 
     /// Sends the next ping at once, unless one is under way.
@@ -455,7 +454,7 @@ mod tests {
         let shared = Shared::new("n2", "127.0.0.1:1", local, options, changes);
         let sighting = Sighting { node: NodeId(2), generation: 1, process: 1 };
         let addr = "127.0.0.1:1".parse().unwrap();
-        let info = PeerInfo { name: "n2".into(), sighting, addr, saw_us: None, can_watch: false };
+        let info = PeerInfo { name: "n2".into(), sighting, addr, saw_us: None };
         shared.connected(info, second(10.0));
         shared
     }

@@ -20,12 +20,10 @@ pub use super::connection::{Caller, Promise};
 use super::identity::{LocalInfo, PeerInfo, Sighting};
 use super::introduction::HandshakeRefusal;
 use super::lock;
-use super::message::extension::Extension;
-use super::message::{Reply, Request, RequestHead};
+use super::message::{NodeStatus, Reply, Request, RequestHead};
 use super::options::Options;
 use super::strangers::Strangers;
 use starling_domain::refusal::Refusal;
-use starling_domain::slowness::DiskState;
 use starling_runtime::net::{TcpListener, TcpStream};
 use starling_runtime::task::{self, JoinHandle};
 use starling_runtime::time::{self, Instant};
@@ -50,44 +48,9 @@ pub trait Handler: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Admits and handles an extension, which comes with the fence of the sender's ring. `None`:
-    /// the handler knows none, and the connection is closed.
-    #[doc(hidden)]
-    fn handle_extension(
-        &self,
-        _head: (RequestHead, u32),
-        _from: &Caller<'_>,
-        _request: Extension,
-    ) -> Option<Handled> {
-        None
-    }
-
-    /// Notes the wall clock of `from`, in Unix milliseconds. Only pings of 4092c866 carry it.
-    #[doc(hidden)]
-    fn note_clock(&self, _from: &PeerInfo, _wall_ms: u64) {}
-
-    /// The highest timestamp that this node has in a last-write-wins bucket. Each pong tells it.
-    #[doc(hidden)]
-    fn highest_stamp_ms(&self) -> u64 {
-        0
-    }
-
-    /// The highest round of a register's ballot that this node refuses. Each pong tells it.
-    #[doc(hidden)]
-    fn floor(&self) -> u64 {
-        0
-    }
-
-    /// The state of this node's disk. Each pong tells it.
-    #[doc(hidden)]
-    fn disk_state(&self) -> DiskState {
-        DiskState::default()
-    }
-
-    /// By how much most links from this node to storage nodes lag. Each pong tells it.
-    #[doc(hidden)]
-    fn onward_lag(&self) -> Duration {
-        Duration::ZERO
+    /// What each pong tells of this node.
+    fn status(&self) -> NodeStatus {
+        NodeStatus { wall_ms: time::wall_clock_ms(), ..NodeStatus::default() }
     }
 
     /// True if the cluster has a member of this name. Other callers are refused.

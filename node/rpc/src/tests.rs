@@ -187,8 +187,7 @@ async fn next_request(stream: &mut TcpStream, frames: &mut FrameReader) {
     loop {
         while let Some(frame) = frames.next_frame().unwrap() {
             assert_eq!(frame.kind, Kind::Request);
-            let (_, _, body) = message::decode_request(frame.payload, time::now()).unwrap();
-            let message::Body::Request(request) = body else { panic!("{body:?}") };
+            let (_, _, request) = message::decode_request(frame.payload, time::now()).unwrap();
             if !matches!(request, Request::Ping(_)) {
                 return;
             }
@@ -204,7 +203,9 @@ async fn next_reply(
     loop {
         if let Some(frame) = frames.next_frame().unwrap() {
             assert_eq!(frame.kind, Kind::Reply);
-            return Some(message::decode_reply(frame.payload).unwrap());
+            let (number, received) = message::decode_reply(frame.payload).unwrap();
+            // These tests send no request whose reply is a block.
+            return Some((number, received.map(|one| one.reply_to::<Request>().unwrap())));
         }
         // A connection that was cut off may end either way.
         if frames.fill(stream).await.unwrap_or(0) == 0 {

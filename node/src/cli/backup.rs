@@ -81,9 +81,6 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
         with_advice(failure, "the backup is incomplete: run the command again to resume it")
     })?;
     let manifest = lock(&manifest);
-    if manifest.policies.is_none() {
-        note("warning: the node runs an earlier release, so the backup holds no bucket policies");
-    }
     note(&format!("backup is complete: {}", manifest.summary()));
     Ok(Exit::Ok)
 }

@@ -76,8 +76,6 @@ fn table(buckets: &[ListedBucket]) -> String {
     for ListedBucket { bucket: Bucket { name, keys, bytes, exact }, conflicts } in buckets {
         let about = if *exact { "" } else { "~" };
         let (keys, bytes) = (format!("{about}{keys}"), format!("{about}{}", size(*bytes)));
-        // An earlier release does not tell it.
-        let conflicts = if conflicts.is_empty() { "?" } else { conflicts };
         rows.push(vec![Printable(name).to_string(), keys, bytes, Printable(conflicts).to_string()]);
     }
     aligned(&rows)

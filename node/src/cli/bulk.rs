@@ -3,20 +3,17 @@
 //! The node decides for each key whether to write it, and never replaces a value. So a line is
 //! simply sent again while its replicas are unavailable.
 
-use std::sync::Once;
 use std::time::Instant;
 
 use hyper::Method;
 use serde::Deserialize;
 
+use super::Failure;
 use super::backup::nodes::{self, Nodes};
-use super::progress::Progress;
-use super::{Failure, note};
 use crate::client::Request;
 use crate::domain::key::{Key, Printable};
 use crate::domain::restore::Outcome;
 use crate::http::export::ClusterIdentity;
-use crate::runtime::time;
 
 /// One key to write.
 pub(super) struct Line {
@@ -36,15 +33,11 @@ pub(super) struct Sender<'a> {
     nodes: &'a Nodes<'a>,
     /// Path and query.
     target: String,
-    warned: Once,
 }
 
 #[derive(Deserialize)]
 struct Imported {
     cluster: ClusterIdentity,
-    /// Earlier releases do not send it, and do not raise ETags.
-    #[serde(default)]
-    etags_rise: bool,
     results: Vec<ItemResult>,
 }
 
@@ -57,7 +50,7 @@ struct ItemResult {
 
 impl<'a> Sender<'a> {
     pub(super) fn new(nodes: &'a Nodes<'a>, target: String) -> Self {
-        Self { nodes, target, warned: Once::new() }
+        Self { nodes, target }
     }
 
     /// A request that changes nothing.
@@ -68,21 +61,20 @@ impl<'a> Sender<'a> {
     /// Makes all new ETags of the cluster higher than `floor`.
     pub(super) fn raise_etags(&self, floor: u64) -> Result<(), Failure> {
         let body = format!(r#"{{"items":[],"etag_floor":"{floor}"}}"#);
-        self.exchange(body.into(), floor).map(drop)
+        self.exchange(body.into()).map(drop)
     }
 
-    /// Writes `lines`, and passes the place and the result of each to `report`. `etag`: the highest
-    /// one of the lines, or 0.
+    /// Writes `lines`, and passes the place and the result of each to `report`.
     pub(super) fn write(
         &self,
-        (lines, etag): (&[Line], u64),
+        lines: &[Line],
         mut report: impl FnMut(usize, Result<Outcome, Refused>) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let mut open: Vec<usize> = (0..lines.len()).collect();
         let mut advanced_at = Instant::now();
         while !open.is_empty() {
             let items = open.iter().map(|at| &*lines[*at].text).collect::<Vec<_>>().join(&b',');
-            let results = self.exchange([br#"{"items":["#, &*items, b"]}"].concat(), etag)?;
+            let results = self.exchange([br#"{"items":["#, &*items, b"]}"].concat())?;
             let sent = std::mem::take(&mut open);
             if results.len() != sent.len() {
                 return Err(Failure::unavailable("unexpected response: results are missing"));
@@ -110,26 +102,10 @@ impl<'a> Sender<'a> {
         Ok(())
     }
 
-    /// Warns once that the cluster was not told of `etag`. That matters only if it is ahead of the
-    /// clock, which ETags follow in microseconds.
-    pub(super) fn warn_of_lost_etag(&self, etag: u64) {
-        if etag / 1_000 > time::wall_clock_ms() {
-            let warning = format!(
-                "warning: the ETag {etag} is ahead of the clock, and nodes of an earlier release \
-                 give out lower ones. If they are fencing tokens, upgrade all nodes and run the \
-                 command again"
-            );
-            self.warned.call_once(|| Progress::aside(|| note(&warning)));
-        }
-    }
-
-    fn exchange(&self, body: Vec<u8>, etag: u64) -> Result<Vec<ItemResult>, Failure> {
+    fn exchange(&self, body: Vec<u8>) -> Result<Vec<ItemResult>, Failure> {
         let body = self.nodes.send(&self.request(body))?;
-        let Imported { cluster, etags_rise, results } = nodes::parse(&body)?;
+        let Imported { cluster, results } = nodes::parse(&body)?;
         self.nodes.check(&cluster)?;
-        if !etags_rise {
-            self.warn_of_lost_etag(etag);
-        }
         Ok(results)
     }
 

@@ -15,7 +15,6 @@ use std::io::{Read, stdin};
 use std::path::PathBuf;
 
 use self::entry::{Entry, Value};
-use self::older::Older;
 use self::source::{Found, Options, Source};
 use super::backup::nodes::{self, Nodes};
 use super::backup::with_advice;
@@ -35,7 +34,6 @@ mod fields;
 pub(super) mod fuzzing;
 mod input;
 mod json;
-mod older;
 mod source;
 mod table;
 #[cfg(test)]
@@ -79,7 +77,7 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
     let nodes = Nodes::new(&options).waiting_for_start();
     let sender = Sender::new(&nodes, CLIENT_PATH.to_owned());
     let tally = Tally { args, written: 0, there: 0, kept: 0, bad: 0, progress: Progress::new() };
-    let mut import = Import { nodes: &nodes, sender, route: Route::Unknown, tally };
+    let mut import = Import { sender, tally };
     let mut chunk = Vec::new();
     let mut bytes = 0;
     let read = loop {
@@ -110,20 +108,8 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
 
 /// An import under way.
 struct Import<'a> {
-    nodes: &'a Nodes<'a>,
     sender: Sender<'a>,
-    route: Route<'a>,
     tally: Tally<'a>,
-}
-
-/// How the node takes records.
-enum Route<'a> {
-    /// It was not asked yet.
-    Unknown,
-    /// By its import route.
-    Import,
-    /// Its release has none.
-    Batches(Older<'a>),
 }
 
 /// What became of the records so far.
@@ -172,16 +158,10 @@ impl Import<'_> {
         entries: &[Entry],
         filled: &mut BTreeSet<String>,
     ) -> Result<(), Failure> {
-        let Self { nodes, sender, route, tally } = self;
-        let Args { bucket, node, .. } = tally.args;
+        let Self { sender, tally } = self;
+        let bucket = &tally.args.bucket;
         let lines = entries.iter().map(|entry| line(bucket, entry));
         let lines = lines.collect::<Result<Vec<_>, _>>()?;
-        if let (Route::Unknown, Some(first)) = (&route, lines.first()) {
-            *route = match nodes.send_if_known(&sender.probe())? {
-                Some(_) => Route::Import,
-                None => Route::Batches(Older::new(nodes, node, &first.key)?),
-            };
-        }
         let mut forbidden = None;
         let report = |at: usize, result: Result<Outcome, Refused>| {
             let entry = &entries[at];
@@ -191,14 +171,7 @@ impl Import<'_> {
             forbidden = forbidden.take().or(tally.add(entry, result).err());
             Ok(())
         };
-        let etag = entries.iter().filter_map(|entry| entry.etag).max().unwrap_or(0);
-        match route {
-            Route::Unknown | Route::Import => sender.write((&lines, etag), report)?,
-            Route::Batches(older) => {
-                sender.warn_of_lost_etag(if older.is_linearizable() { etag } else { 0 });
-                older.write(entries, report)?;
-            }
-        }
+        sender.write(&lines, report)?;
         tally.progress.show(&format!("{} keys", tally.written + tally.there + tally.kept));
         forbidden.map_or(Ok(()), Err)
     }

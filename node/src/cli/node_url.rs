@@ -146,19 +146,13 @@ pub(super) async fn ask_with(
 /// Sends a request so that no proxy repeats it, if it writes a key.
 async fn send_once(
     mut client: Client,
-    request: Request,
-    headers: HeaderMap,
+    mut request: Request,
+    mut headers: HeaderMap,
     deadline: time::Instant,
 ) -> Result<(Response, Option<String>), ClientError> {
     if let Some(method) = write_method::value_for(&request.method, &request.target) {
-        let (post, mut headers) =
-            (Request { method: Method::POST, ..request.clone() }, headers.clone());
+        request.method = Method::POST;
         headers.insert(WRITE_METHOD, HeaderValue::from_static(method));
-        let answer = client.send_with(post, headers, deadline).await?;
-        // An earlier release refuses the POST.
-        if answer.0.status != 405 {
-            return Ok(answer);
-        }
     }
     client.send_with(request, headers, deadline).await
 }
@@ -169,20 +163,6 @@ const MAY_HAVE_EFFECT: &str =
 /// True if the write for which [`ask_with`] has `failed` was sent.
 pub(super) fn was_sent(failed: &Failure) -> bool {
     failed.message.ends_with(MAY_HAVE_EFFECT)
-}
-
-/// [`ask`] that also returns the header `wanted` of the answer.
-pub(super) async fn ask_for(
-    node: &NodeUrl,
-    request: Request,
-    wanted: hyper::header::HeaderName,
-    timeout: Duration,
-) -> Result<(Response, Option<String>), Failure> {
-    let deadline = time::now() + timeout;
-    let address = addresses::choose(&node.at.to_string(), deadline).await?;
-    let mut client = node.credentials(address, deadline).await?.client(address);
-    let answer = client.send_for(request, HeaderMap::new(), wanted, deadline).await;
-    answer.map_err(|error| no_response(&error))
 }
 
 /// Makes a failure of a request that got no response.

@@ -191,7 +191,7 @@ impl Restore<'_> {
 
     fn import(&self, batch: &[Line]) -> Result<(), Failure> {
         // The floor of the manifest covers the ETags of all lines.
-        self.sender.write((batch, 0), |at, result| match result {
+        self.sender.write(batch, |at, result| match result {
             Ok(outcome) => lock(&self.report).add(&batch[at].key, outcome),
             Err(refused) => {
                 lock(&self.report).refuse(&batch[at].key, &refused.detail);

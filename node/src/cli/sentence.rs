@@ -10,7 +10,7 @@ use super::status::duration;
 /// How the cluster is; `None`: unknown.
 pub(super) fn sentence(overview: &Overview) -> Option<String> {
     if overview.node.is_empty() {
-        // The node is of an earlier version.
+        // The node has sent no overview.
         return None;
     }
     let Some((worst, others)) = overview.findings.split_first() else {

@@ -39,7 +39,7 @@ pub(super) fn run(args: &Args) -> Result<Exit, Failure> {
     let answer = block_on(ask(node, request, TIMEOUT))?;
     let doing = format!("cannot make the snapshot {name} of {node}");
     if answer.status != 201 {
-        // 404 and 405: the node is too old. 409: the name is taken.
+        // 404 and 405: it is no node. 409: the name is taken.
         let failed = failure(&doing, &answer);
         let usage = matches!(answer.status, 404 | 405 | 409);
         return Err(Failure { exit: if usage { Exit::Usage } else { failed.exit }, ..failed });

@@ -22,10 +22,11 @@ use super::{App, export_line};
 use crate::domain::key::Token;
 use crate::domain::listing::bucket::{ALL_BUCKETS, Cursor};
 use crate::domain::object::Object;
+use crate::domain::refusal::Refusal;
 use crate::domain::ring::{PartitionId, token_range};
 use crate::rpc::message::RequestHead;
 use crate::runtime::time;
-use crate::service::coordinator::{Counted, Registers, ScanError, Scanned};
+use crate::service::coordinator::{Counted, Registers, Scanned};
 
 /// Path of the route.
 pub(crate) const PATH: &str = "/v1/export";
@@ -33,8 +34,6 @@ pub(crate) const PATH: &str = "/v1/export";
 pub(super) const QUERY: &str = "range, start, r, timeout_ms";
 /// Number of token ranges. Manifests of backups depend on it.
 pub(crate) const RANGES: usize = 16;
-/// Type of the problem when too many replicas run an earlier release.
-pub(crate) const UPGRADE_NEEDED: &str = "upgrade-needed";
 
 /// The cluster as this node knows it.
 pub(super) fn identity(app: &App) -> ClusterIdentity {
@@ -70,7 +69,7 @@ pub(super) async fn answer(
     let Scanned { mut page, etag_floor } = scanned.map_err(problem_of)?;
     if !is_alone {
         let confirmed = app.coordinator.confirm_registers(head, &mut page.entries).await;
-        let cut = confirmed.map_err(|refusal| problem_of(ScanError::Refused(refusal)))?;
+        let cut = confirmed.map_err(problem_of)?;
         page.next = cut.map(|last| Cursor::at(ALL_BUCKETS, &last)).or(page.next);
     }
     let lines = page.entries.iter().filter_map(|(key, answer)| {
@@ -89,13 +88,10 @@ pub(super) async fn answer(
 }
 
 /// The response to a listing of all buckets that failed.
-pub(super) fn problem_of(error: ScanError) -> Problem {
-    match error {
-        ScanError::Refused(refusal) => match query::named("any", "any") {
-            Ok(any) => Problem::from_refusal(&refusal, &any),
-            Err(problem) => problem,
-        },
-        ScanError::EarlierRelease(_) => Problem::unavailable(UPGRADE_NEEDED, error),
+pub(super) fn problem_of(refusal: Refusal) -> Problem {
+    match query::named("any", "any") {
+        Ok(any) => Problem::from_refusal(&refusal, &any),
+        Err(problem) => problem,
     }
 }
 

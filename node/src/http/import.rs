@@ -41,7 +41,7 @@ use crate::domain::quorum::Level;
 use crate::domain::restore::{Saved, Source};
 use crate::rpc::message::RequestHead;
 use crate::runtime::{rng, time};
-use crate::service::coordinator::{ScanError, Wanted};
+use crate::service::coordinator::Wanted;
 
 /// Path of the route for backups.
 pub(crate) const PATH: &str = "/v1/admin/import";
@@ -115,9 +115,9 @@ pub(super) async fn answer(
         levels: (read.level, (!is_dry_run).then_some(write.level)),
     };
     let (items, etag_floor) = import.items(&body.bytes)?;
-    let etags_rise = import.raise_etags(&items, etag_floor).await?;
+    import.raise_etags(&items, etag_floor).await?;
     let results = import.write_all(items).await;
-    let body = json!({"cluster": identity(app), "etags_rise": etags_rise, "results": results});
+    let body = json!({"cluster": identity(app), "etags_rise": true, "results": results});
     Ok(as_json(&body).into_response())
 }
 
@@ -141,14 +141,13 @@ impl Import<'_> {
     }
 
     /// Makes new ETags higher than `floor`, and than those of `items` that the caller may name.
-    /// False: older nodes prevent that.
-    async fn raise_etags(&mut self, items: &[&RawValue], floor: u64) -> Result<bool, Problem> {
+    async fn raise_etags(&mut self, items: &[&RawValue], floor: u64) -> Result<(), Problem> {
         let coordinator = &self.app.coordinator;
         // The floor holds also if this node has not heard of a new linearizable bucket yet.
         let items = if self.app.replica.has_registers() { items } else { &[] };
         let etags = items.iter().filter_map(|item| Some(self.check(item).ok()?.etag));
         let etags: Vec<u64> = etags.chain([floor]).filter(|etag| *etag > 0).collect();
-        let Some(highest) = etags.iter().max() else { return Ok(true) };
+        let Some(highest) = etags.iter().max() else { return Ok(()) };
         // Each partition has the floor, and the time.
         let any = Key::lowest(Token(0));
         let time = coordinator.cluster().learn_time(&any, self.head().deadline).await;
@@ -158,9 +157,9 @@ impl Import<'_> {
         }
         self.etags.check(floor)?;
         let allowed = etags.into_iter().filter(|etag| self.etags.check(*etag).is_ok()).max();
-        let (Some(highest), (_, Some(_writes))) = (allowed, self.levels) else { return Ok(true) };
+        let (Some(highest), (_, Some(_writes))) = (allowed, self.levels) else { return Ok(()) };
         let raised = coordinator.raise_etags(self.head(), self.etags.floor(highest)).await;
-        raised.map_err(|refusal| problem_of(ScanError::Refused(refusal)))
+        raised.map_err(problem_of)
     }
 
     /// Returns the result of each item.

@@ -51,7 +51,6 @@ fn finding(Finding { what, since, todo }: &Finding) -> api::Finding {
 fn node(node: &Node) -> api::Node {
     let answers = match node.answer {
         Answer::Report(_) => "report",
-        Answer::Earlier => "earlier version",
         Answer::None => "none",
     };
     let known = api::Node {

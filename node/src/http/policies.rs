@@ -10,7 +10,6 @@ use starling_api::policy::{NamedPolicy, NewBucket, Policies, Policy};
 
 use super::access::Caller;
 use super::cluster::as_json;
-use super::export::UPGRADE_NEEDED;
 use super::problem::Problem;
 use super::upload::Upload;
 use super::{App, kv, query};
@@ -107,7 +106,6 @@ fn problem(error: &CreateError) -> Problem {
             Problem::conflict("other-policy", error).with("conflicts", policy.word())
         }
         CreateError::TooMany => Problem::conflict("too-many-buckets", error),
-        CreateError::EarlierRelease => Problem::unavailable(UPGRADE_NEEDED, error),
         CreateError::Unconfirmed(_) | CreateError::Vote(_) | CreateError::Busy => {
             Problem::unavailable("bucket-undecided", error)
         }

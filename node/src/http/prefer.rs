@@ -1,4 +1,4 @@
-//! The header `Prefer` (RFC 7240). Earlier releases ignore it, so clients can always send it.
+//! The header `Prefer` (RFC 7240).
 
 use axum::http::{HeaderMap, HeaderName};
 

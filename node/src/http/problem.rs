@@ -262,16 +262,6 @@ impl Problem {
         problem
     }
 
-    /// 503: the request needs a format that `member` may not be able to read.
-    pub(super) fn release_unknown(member: &str) -> Self {
-        let detail = format!(
-            "this node has never heard of member {member}, so it cannot tell which formats that \
-             member reads: start or remove {member}, or write the value again with PUT and a ttl"
-        );
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, "not-ready", detail)
-            .with("outcome", "nothing-written")
-    }
-
     /// 409: the client must merge the key's values first, by a write with this context.
     fn unresolved(
         kind: &'static str,

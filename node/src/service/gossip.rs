@@ -27,14 +27,12 @@ use futures_util::FutureExt;
 use tokio::sync::Notify;
 
 use self::lookups::Lookups;
-use super::calls;
 use super::cluster::Cluster;
 use super::secrets::CurrentSecrets;
 use crate::domain::access::secret::Secret;
 use crate::domain::causality::NodeId;
 use crate::domain::clocks::LocalTime;
 use crate::domain::event;
-use crate::domain::formats::{FormatLevel, Support};
 use crate::domain::membership::{
     Counters, DropReason, Effects, Event, Health, JoinState, Machine, MemberInfo, View,
 };
@@ -329,37 +327,6 @@ impl Gossip {
     /// The same with the storage nodes that only the ring knows.
     pub(crate) fn members_and_placeholders(&self) -> Vec<View> {
         self.inner.lock().machine.members(time::now())
-    }
-
-    /// Whether all members of `cluster` can read formats of `level`. An owner that gossip has not
-    /// brought yet tells its level in the handshake of its connection, until `deadline`.
-    pub(crate) async fn support(
-        &self,
-        level: FormatLevel,
-        cluster: &Cluster,
-        deadline: time::Instant,
-    ) -> Support {
-        let view = &cluster.view();
-        let owners: Vec<&str> = view.owners().into_iter().map(|node| view.name(node)).collect();
-        let heard = self.inner.lock().machine.support(level, &owners);
-        if !matches!(heard, Support::Unknown(_)) || mutant("keep-alive-waits-for-gossip") {
-            return heard;
-        }
-        let ask = |node| async move {
-            let peer = view.peer(node).filter(|_| !self.knows(view.name(node)))?;
-            calls::connect(peer, deadline).await;
-            let info = peer.status().info.filter(|_| peer.is_usable())?;
-            Some((node, FormatLevel::of_nonce(info.sighting.process)))
-        };
-        let told = calls::all(view.owners().into_iter().map(ask).collect()).await;
-        let mut others = owners;
-        for (node, theirs) in told.into_iter().flatten() {
-            if theirs < level {
-                return Support::Partial;
-            }
-            others.retain(|name| *name != view.name(node));
-        }
-        self.inner.lock().machine.support(level, &others)
     }
 
     /// Counts since the start.

@@ -22,16 +22,13 @@ use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::object::Content;
 use crate::domain::refusal::Refusal;
-use crate::domain::slowness::DiskState;
 use crate::rpc::identity::{PeerInfo, Sighting};
-use crate::rpc::message::catalog::{AskVoteWithCatalog, GetRingAndCatalog, Survey};
-use crate::rpc::message::extension::{Extension, GetCensus};
+use crate::rpc::message::catalog::{LatestRing, RingVote};
 use crate::rpc::message::floor::RaiseFloor;
-use crate::rpc::message::register::{GetStanding, Propose, Vote, Voted};
-use crate::rpc::message::ring::{GetRing, RingRequest};
+use crate::rpc::message::register::Voted;
 use crate::rpc::message::{
-    Fetched, FoundWrite, KeepHint, Ping, Reply, Request, RequestHead, WriteReply, WriteRequest,
-    watermarks,
+    Fetched, FoundWrite, KeepHint, NodeStatus, Reply, Request, RequestHead, WriteReply,
+    WriteRequest,
 };
 use crate::rpc::{Caller, Handled, Handler};
 use crate::runtime::{mutant, time};
@@ -94,94 +91,26 @@ impl Handler for PeerService {
             cluster.note_newer_ring(&from.name);
         }
         let is_refused = fence < view.ring().record().fence()
-            && !matches!(request, Request::Ring(_) | Request::GetReport(_))
+            && !request.is_for_any_ring()
             && !mutant("older-rings-are-answered")
             || fence > own && matches!(request, Request::Exchange(_))
             || !self.replica.policies().admit(fence, &from.name, request);
         if is_refused { Err(self.replica.partitions().not_holder()) } else { Ok(()) }
     }
 
-    fn handle_extension(
-        &self,
-        (head, fence): (RequestHead, u32),
-        from: &Caller<'_>,
-        request: Extension,
-    ) -> Option<Handled> {
-        // The fence applies as to any other request for the ring, or for a replica.
-        let like = match request {
-            Extension::GetRing(_)
-            | Extension::AskVote(_)
-            | Extension::Survey(_)
-            | Extension::RaiseFloor(_) => Request::Ring(RingRequest::GetRing(GetRing)),
-            Extension::GetCensus(_)
-            | Extension::Vote(_)
-            | Extension::Propose(_)
-            | Extension::GetStanding(_) => Request::Ping(Ping),
-        };
-        if let Err(refusal) = self.admit(fence, from.peer(), &like) {
-            return Some(Handled::Now(Err(refusal)));
-        }
-        let replica = self.replica.clone();
-        Some(match request {
-            Extension::GetCensus(request) => {
-                now_or_later(async move { request.answer(replica, head).await }, GetCensus::respond)
-            }
-            Extension::Vote(request) => {
-                let respond =
-                    |voted| Vote::respond(Voted { clock: Some(time::wall_clock_ms()), ..voted });
-                now_or_later(async move { request.answer(replica, head).await }, respond)
-            }
-            Extension::Propose(request) => {
-                let coordinator = self.coordinator.clone();
-                let outcome = async move { Ok(coordinator.propose_for_peer(head, request).await) };
-                later(outcome, Propose::respond)
-            }
-            Extension::GetStanding(request) => {
-                Handled::Now(Ok(GetStanding::respond(&replica.standings(&request))))
-            }
-            Extension::RaiseFloor(RaiseFloor(floor)) => {
-                later(async move { replica.raise_floor(floor).await }, RaiseFloor::respond)
-            }
-            Extension::GetRing(_) => {
-                let view = self.ring.view();
-                let ring = view.ring();
-                Handled::Now(Ok(GetRingAndCatalog::respond(ring.record(), ring.catalog())))
-            }
-            Extension::AskVote(request) => {
-                let (ring, from) = (self.ring.clone(), from.peer().name.clone());
-                later(
-                    async move { ring.vote_for(&from, request).await },
-                    AskVoteWithCatalog::respond,
-                )
-            }
-            Extension::Survey(request) => {
-                let (ring, from) = (self.ring.clone(), Some(from.peer().name.clone()));
-                later(
-                    async move { ring.surveyed(from, &request, head.deadline).await },
-                    Survey::respond,
-                )
-            }
-        })
-    }
-
-    fn highest_stamp_ms(&self) -> u64 {
-        self.replica.highest_stamp_ms()
-    }
-
-    fn floor(&self) -> u64 {
-        self.replica.floor()
-    }
-
-    fn disk_state(&self) -> DiskState {
-        self.replica.engine().disk_state()
-    }
-
-    fn onward_lag(&self) -> Duration {
+    fn status(&self) -> NodeStatus {
+        let mut onward_lag = Duration::ZERO;
         // Only the choice of a proposer needs it.
-        if !self.replica.has_registers() {
-            return Duration::ZERO;
+        if self.replica.has_registers() {
+            onward_lag = self.coordinator.cluster().view().onward_lag();
         }
-        self.coordinator.cluster().view().onward_lag()
+        NodeStatus {
+            wall_ms: time::wall_clock_ms(),
+            highest_stamp_ms: self.replica.highest_stamp_ms(),
+            floor: self.replica.floor(),
+            disk: self.replica.engine().disk_state().word(),
+            onward_lag_us: onward_lag.as_micros() as u64,
+        }
     }
 
     fn is_member(&self, name: &str) -> bool {
@@ -199,7 +128,7 @@ impl Handler for PeerService {
 
     fn handle(&self, head: RequestHead, from: &Caller<'_>, request: Request) -> Handled {
         let RequestHead { request_id, .. } = head;
-        tracing::debug!(request_id, from = %from.peer().name, kind = kind(&request), "peer request");
+        tracing::debug!(request_id, from = %from.peer().name, kind = request.name(), "peer request");
         let replica = self.replica.clone();
         match request {
             Request::Ping(_) => Handled::Now(Ok(Reply::Pong)),
@@ -287,12 +216,50 @@ impl Handler for PeerService {
                 later(self.ring.clone().answer(from.peer().name.clone(), request), Reply::Ring)
             }
             Request::GetReport(_) => {
-                if let Some(partitions) = watermarks::requested(request_id) {
-                    let marks = super::anti_entropy::watermarks::reply(&replica, partitions);
-                    return Handled::Now(Ok(Reply::Report(marks)));
-                }
                 let observer = self.observer.clone();
                 later(async move { Ok(observer.encoded_report().await) }, Reply::Report)
+            }
+            Request::GetWatermarks(request) => {
+                let marks = super::anti_entropy::watermarks::own(&replica, request.partitions);
+                Handled::Now(Ok(Reply::Watermarks(marks)))
+            }
+            Request::GetCensus(request) => {
+                now_or_later(async move { request.answer(replica, head).await }, Reply::Census)
+            }
+            Request::Vote(request) => {
+                let respond =
+                    |voted| Reply::Voted(Voted { clock: Some(time::wall_clock_ms()), ..voted });
+                now_or_later(async move { request.answer(replica, head).await }, respond)
+            }
+            Request::Propose(request) => {
+                let coordinator = self.coordinator.clone();
+                let outcome = async move { Ok(coordinator.propose_for_peer(head, request).await) };
+                later(outcome, Reply::Proposed)
+            }
+            Request::GetStanding(request) => {
+                Handled::Now(Ok(Reply::Standings(replica.standings(&request))))
+            }
+            Request::RaiseFloor(RaiseFloor(floor)) => {
+                later(async move { replica.raise_floor(floor).await }, |()| Reply::FloorRaised)
+            }
+            Request::GetRing(_) => {
+                let view = self.ring.view();
+                let record = view.ring().record().clone();
+                let catalog = view.ring().catalog().clone();
+                Handled::Now(Ok(Reply::LatestRing(Box::new(LatestRing { record, catalog }))))
+            }
+            Request::AskVote(request) => {
+                let ring = self.ring.clone();
+                let from = from.peer().name.clone();
+                later(async move { ring.vote_for(&from, request).await }, |(answer, catalog)| {
+                    Reply::RingVote(Box::new(RingVote { answer, catalog }))
+                })
+            }
+            Request::Survey(request) => {
+                let ring = self.ring.clone();
+                let from = Some(from.peer().name.clone());
+                let surveyed = async move { ring.surveyed(from, &request, head.deadline).await };
+                later(surveyed, |surveyed| Reply::Surveyed(Box::new(surveyed)))
             }
             Request::Write(write) => {
                 let size = match &write.content {
@@ -376,27 +343,5 @@ async fn coordinate(
         coordinator.coordinate(head, &key, &intent, wanted, id).await
     } else {
         coordinator.coordinate_as_fallback(head, &key, &intent, wanted, id).await
-    }
-}
-
-/// The name of a request in debug logs.
-fn kind(request: &Request) -> &'static str {
-    match request {
-        Request::Ping(_) => "ping",
-        Request::Replicate(_) => "replicate",
-        Request::StoreFar(_) => "store for another datacenter",
-        Request::DeliverHint(_) => "deliver hint",
-        Request::KeepHint(_) => "keep hint",
-        Request::Fetch(_) => "fetch",
-        Request::FetchHinted(_) => "fetch hinted",
-        Request::FindWrite(_) => "find write",
-        Request::Watch(_) => "watch",
-        Request::Write(_) => "write",
-        Request::List(_) => "list",
-        Request::ListBucket(_) => "list a bucket",
-        Request::Exchange(_) => "exchange",
-        Request::CollectTombstones(_) => "collect tombstones",
-        Request::Ring(_) => "ring",
-        Request::GetReport(_) => "get report",
     }
 }

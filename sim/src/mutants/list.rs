@@ -472,7 +472,6 @@ const LIVENESS: &[Bug] = &[
         "connected-peer-stays-down",
         "a peer that responds again gets no requests until gossip hears it",
     ),
-    ("keep-alive-waits-for-gossip", "a ready node refuses PATCH until gossip brings every owner"),
     (
         "slow-replica-keeps-the-last-fallback",
         "the fallback of a replica that acks late is not used for one that is down",

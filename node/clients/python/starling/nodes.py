@@ -5,7 +5,7 @@ are asked first. Some writes must not be repeated. They go to another node only 
 surely written nothing.
 
 A proxy may repeat a PUT or DELETE, and hide that the first one has worked. So those travel as
-a POST. An earlier release refuses that with 405, and then gets the method itself.
+a POST.
 """
 
 from __future__ import annotations
@@ -163,13 +163,10 @@ class _Node:
         wait_s = 0.0 if request.wait_until is None else max(request.wait_until - began, WAIT_MIN_S)
         may_have_written = False
         try:
-            for form in _forms(request):
-                connection = self._connect(max(began + timeout_s - time.monotonic(), 0.001))
-                may_have_written = request.method != "GET"
-                response, body = self._exchange(connection, form, began + timeout_s, wait_s)
-                if response.status != 405:
-                    break
-                may_have_written = False
+            connection = self._connect(max(began + timeout_s - time.monotonic(), 0.001))
+            may_have_written = request.method != "GET"
+            sent = _as_sent(request)
+            response, body = self._exchange(connection, sent, began + timeout_s, wait_s)
         except (OSError, http.client.HTTPException) as error:
             self.rest()
             raise Unavailable(f"{self._url}: {error}", may_have_written) from error
@@ -315,12 +312,12 @@ def has_no_news(request: Request, status: int) -> bool:
     return status == (304 if "after" in request.query else 404)
 
 
-def _forms(request: Request) -> list[Request]:
-    """Returns the ways to send a request, the safest first."""
+def _as_sent(request: Request) -> Request:
+    """Returns the request in a form that no proxy repeats."""
     if request.method not in ("PUT", "DELETE"):
-        return [request]
+        return request
     headers = {**request.condition, "Write-Method": request.method}
-    return [replace(request, method="POST", condition=headers), request]
+    return replace(request, method="POST", condition=headers)
 
 
 def _check_plaintext(url: str, host: str) -> None:

@@ -5,7 +5,7 @@
 //! last one has surely written nothing.
 //!
 //! A proxy may repeat a PUT or DELETE, and hide that the first one has worked. So those travel as
-//! a POST. An earlier release refuses that with 405, and then gets the method itself.
+//! a POST.
 
 use std::cmp::min;
 use std::error::Error as StdError;
@@ -417,16 +417,11 @@ impl Node {
         if let Some((name, tags)) = &request.condition {
             headers.insert(name, HeaderValue::from_str(tags)?);
         }
-        let answer = if matches!(request.method, Method::PUT | Method::DELETE) {
-            let mut post = message.clone();
-            *post.method_mut() = Method::POST;
-            post.headers_mut().insert("write-method", request.method.as_str().parse()?);
-            let answer = self.send(post, is_sent).await?;
-            if answer.status() == 405 { self.send(message, is_sent).await? } else { answer }
-        } else {
-            self.send(message, is_sent).await?
-        };
-        Ok(answer)
+        if matches!(request.method, Method::PUT | Method::DELETE) {
+            headers.insert("write-method", request.method.as_str().parse()?);
+            *message.method_mut() = Method::POST;
+        }
+        self.send(message, is_sent).await
     }
 
     async fn send(

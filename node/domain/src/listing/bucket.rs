@@ -190,9 +190,6 @@ impl BucketListing {
     }
 
     /// Marks a replica's page of all buckets as such: it always ends with a cursor that has a name.
-    ///
-    /// An earlier release takes the request for that of a bucket without keys. Its empty page must
-    /// not count, and never has such a cursor.
     #[doc(hidden)]
     pub fn mark(&self, mut page: BucketPage) -> BucketPage {
         if self.is_of_all() && page.next.is_none() {
@@ -225,7 +222,7 @@ impl BucketListing {
 }
 
 impl BucketPage {
-    /// Undoes [`BucketListing::mark`]. `None`: the page comes from an earlier release.
+    /// Undoes [`BucketListing::mark`]. `None`: the page has no mark, and must not count.
     #[doc(hidden)]
     pub fn unmark(self) -> Option<Self> {
         let next = self.next.filter(|next| !next.name.is_empty())?;

@@ -6,21 +6,19 @@
 //! | has an id | has another | no. It is a *stranger*, and both exchange notices |
 //! | has an id | has none yet | if its process is known. It gets a notice, to adopt the id |
 //! | has none | has an id | if its process is known, and then the id is too |
-//! | has an id | runs an earlier release | unless only its name is that of a member |
 //!
-//! An earlier release gets datagrams without the id, so a rollback works. A notice may make this
-//! node [take the sender's id](super::joining).
+//! A notice may make this node [take the sender's id](super::joining).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use rand::Rng;
 
-use super::cluster_id::{ClusterId, compares_seeds, knows_ids};
+use super::cluster_id::ClusterId;
 use super::joining::Choice;
-use super::wire::{Header, Message, News, Version};
-use super::{DropReason, Effects, MEMBERS_MAX, Machine, MemberInfo};
+use super::wire::{Header, Message};
+use super::{DropReason, Effects, Machine, MemberInfo};
 use crate::causality::NodeId;
 use crate::event;
 use starling_runtime::mutant;
@@ -38,8 +36,8 @@ pub struct Stranger {
     pub address: SocketAddr,
     /// Its name. Empty: unknown.
     pub name: Arc<str>,
-    /// The id of its cluster; `None`: it runs an earlier release.
-    pub id: Option<ClusterId>,
+    /// The id of its cluster.
+    pub id: ClusterId,
     /// The id in its configuration.
     pub configured: Option<ClusterId>,
     /// This node's seeds lead to its cluster.
@@ -61,23 +59,6 @@ pub(super) struct Incoming<'a> {
 #[derive(Default)]
 pub(super) struct Admission {
     strangers: BTreeMap<SocketAddr, Stranger>,
-    /// Where members of an earlier release are.
-    earlier: BTreeSet<SocketAddr>,
-}
-
-impl Admission {
-    /// Notes that a member with this process nonce is at `address`.
-    pub(super) fn note_process(&mut self, address: SocketAddr, process: u64) {
-        if knows_ids(process) {
-            self.earlier.remove(&canonical(address));
-        } else if self.earlier.insert(canonical(address)) && self.earlier.len() > 2 * MEMBERS_MAX {
-            self.earlier.pop_first();
-        }
-    }
-
-    pub(super) fn is_earlier(&self, address: SocketAddr) -> bool {
-        self.earlier.contains(&canonical(address))
-    }
 }
 
 #[doc(hidden)]
@@ -86,13 +67,13 @@ impl Machine {
     pub fn strangers(&self, now: Instant) -> impl Iterator<Item = &Stranger> {
         let kept_for = self.options.interval * STRANGER_INTERVALS;
         let all = self.admission.strangers.values();
-        all.filter(move |one| now <= one.heard_at + kept_for && one.id != self.cluster_id())
+        all.filter(move |one| now <= one.heard_at + kept_for && Some(one.id) != self.cluster_id())
     }
 
     /// True if a connection with this process may go on, although only one side has an id.
     pub fn vouches_for(&self, name: &str, folder: NodeId, process: u64) -> bool {
         let is_same = |known: &MemberInfo| known.process == process || known.node == folder;
-        self.info(name).map_or(!knows_ids(process), is_same)
+        self.info(name).is_some_and(is_same)
     }
 
     /// True if the datagram is to be taken.
@@ -109,12 +90,11 @@ impl Machine {
             (None, None) => true,
             (Some(own), Some(theirs)) if own == theirs || mutant("cluster-id-is-ignored") => true,
             (Some(_), Some(theirs)) => self.admit_other_id(theirs, incoming, now, rng, out),
-            (Some(_), None) if knows_ids(header.process) => {
+            (Some(_), None) => {
                 let is_known = is_known();
                 self.send_notice(incoming, out);
                 is_known
             }
-            (Some(_), None) => self.admit_earlier(incoming, now, out),
             (None, Some(theirs)) if is_known() => {
                 self.set_cluster_id(theirs);
                 true
@@ -124,7 +104,7 @@ impl Machine {
                     match self.consider_first_id(theirs, incoming, notice, now) {
                         Choice::Join => self.adopt(theirs, from, now, rng, out),
                         Choice::Wait => {}
-                        Choice::Refuse => self.note_stranger(incoming, now, out),
+                        Choice::Refuse => self.note_stranger(theirs, incoming, now, out),
                     }
                 } else if matches!(message, Message::Summary(_) | Message::Ping { .. }) {
                     // It responds with a notice.
@@ -134,7 +114,6 @@ impl Machine {
             }
         };
         if is_taken {
-            self.admission.note_process(from, header.process);
             self.admission.strangers.remove(&canonical(from));
         }
         is_taken
@@ -152,7 +131,7 @@ impl Machine {
         let Incoming { from, header, message } = incoming;
         let mut follows = self.pending_id() == Some(theirs) && self.is_member_process(header);
         if !follows {
-            self.note_stranger(incoming, now, out);
+            self.note_stranger(theirs, incoming, now, out);
             self.send_notice(incoming, out);
             if let Message::Notice(notice) = message {
                 self.detect_copy(theirs, notice, now);
@@ -177,37 +156,6 @@ impl Machine {
             && entry.record.version.incarnation > 0
     }
 
-    fn admit_earlier(&mut self, incoming: Incoming<'_>, now: Instant, out: &mut Effects) -> bool {
-        let Incoming { from, header, message } = incoming;
-        let Some(known) = self.namesake(header) else { return true };
-        // One that starts calls only its seeds, and the members that it remembers.
-        let is_expected = !header.announced
-            || !knows_ids(known.process)
-            || known.gossip == canonical(from)
-            || self.admission.is_earlier(from);
-        let has_its_folder = matches!(message, Message::News(news)
-            if news.records.iter().any(|record| record.info.node == known.node));
-        if is_expected || has_its_folder {
-            return true;
-        }
-        self.note_stranger(incoming, now, out);
-        if matches!(message, Message::Summary(_)) {
-            // Asks for its record, and tells nothing.
-            let nobody = Header {
-                cluster_id: None,
-                sender: 0,
-                process: self.own.info.process,
-                announced: false,
-                version: Version::default(),
-                load: 0,
-                ring: 0,
-            };
-            let request = News { wanted: vec![header.sender], ..News::default() };
-            self.send_as(&nobody, from, &Message::News(request), out);
-        }
-        false
-    }
-
     /// The member with the sender's name, which may be this one.
     fn namesake(&self, header: &Header) -> Option<&MemberInfo> {
         if header.sender == self.own_hash {
@@ -216,11 +164,18 @@ impl Machine {
         Some(&self.members.get(header.sender)?.record.info)
     }
 
-    fn note_stranger(&mut self, incoming: Incoming<'_>, now: Instant, out: &mut Effects) {
+    fn note_stranger(
+        &mut self,
+        id: ClusterId,
+        incoming: Incoming<'_>,
+        now: Instant,
+        out: &mut Effects,
+    ) {
         let Incoming { from, header, message } = incoming;
         event::StrangerRefused.note();
         self.note_dropped(DropReason::OtherCluster, out);
-        let (address, process, id) = (canonical(from), header.process, header.cluster_id);
+        let address = canonical(from);
+        let process = header.process;
         let before = self.admission.strangers.remove(&address);
         let mut stranger = match before.filter(|one| (one.process, one.id) == (process, id)) {
             Some(before) => Stranger { heard_at: now, ..before },
@@ -252,15 +207,11 @@ impl Machine {
     /// Tells the sender which cluster this is. A notice gets no response.
     fn send_notice(&mut self, incoming: Incoming<'_>, out: &mut Effects) {
         let Incoming { from, header, message } = incoming;
-        self.admission.note_process(from, header.process);
         if matches!(message, Message::Notice(_)) {
             return;
         }
         let mut notice = self.notice_for(header.sender, canonical(from));
         notice.answers_summary = matches!(message, Message::Summary(_));
-        if !compares_seeds(header.process) {
-            notice.deployment = None;
-        }
         self.send(from, &Message::Notice(notice), out);
     }
 }

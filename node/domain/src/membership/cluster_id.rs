@@ -15,7 +15,6 @@ use super::members::Entry;
 use super::wire::{Header, Message};
 use super::{Effects, Health, Machine, hash_of};
 use crate::event;
-use crate::formats::FormatLevel;
 use starling_runtime::mutant;
 use starling_runtime::time::Instant;
 
@@ -148,9 +147,7 @@ impl Machine {
         let Some(others) = self.all_up(owners) else { return false };
         let mut unconfirmed = Vec::new();
         for entry in others {
-            if !knows_ids(entry.record.info.process) {
-                return false;
-            } else if entry.ring != Some(self.ring.word()) {
+            if entry.ring != Some(self.ring.word()) {
                 unconfirmed.push(entry.record.info.gossip);
             }
         }
@@ -178,9 +175,7 @@ impl Machine {
         if self.seed_nodes.all().any(|seed| seed == self.own.info.gossip || self.is_live_at(seed)) {
             self.belonging.ids.seeds = Some(self.belonging.seeds);
         }
-        // An earlier release would not follow.
-        let is_upgraded = self.live_members().all(|info| compares_seeds(info.process));
-        let Some(id) = self.pending_id().filter(|_| is_upgraded) else { return };
+        let Some(id) = self.pending_id() else { return };
         if let Some(first) = owners.iter().min().and_then(|name| self.info(name)) {
             let (to, notice) = (first.gossip, self.notice_for(hash_of(&first.name), first.gossip));
             self.send(to, &Message::Notice(notice), out);
@@ -203,15 +198,4 @@ impl Machine {
         let others = names.iter().map(|name| hash_of(name)).filter(|hash| *hash != self.own_hash);
         others.map(|hash| self.members.get(hash).filter(|one| one.health == Health::Up)).collect()
     }
-}
-
-/// True if the process with this nonce can read a cluster id.
-pub(super) fn knows_ids(process: u64) -> bool {
-    FormatLevel::of_nonce(process) >= FormatLevel::CLUSTER_ID
-}
-
-/// True if the process with this nonce can read the [`Deployment`](super::notice::Deployment) of a
-/// notice.
-pub(super) fn compares_seeds(process: u64) -> bool {
-    FormatLevel::of_nonce(process) >= FormatLevel::DEPLOYMENTS
 }

@@ -70,8 +70,8 @@ impl Machine {
     ) -> Choice {
         let known_seeds = self.known_seeds(notice);
         let is_empty = self.members.values().all(|entry| entry.record.info.is_placeholder());
-        let known_directory = notice.deployment.as_ref().and_then(|one| one.receivers_directory);
-        let has_no_rival = notice.deployment.as_ref().is_some_and(|one| !self.has_rival_in(one));
+        let known_directory = notice.deployment.receivers_directory;
+        let has_no_rival = !self.has_rival_in(&notice.deployment);
         let is_offer = if is_empty {
             notice.answers_summary || known_seeds > 0
         } else {
@@ -142,7 +142,7 @@ impl Machine {
     /// Notes if this directory is a copy: the cluster `theirs`, which it has left, still runs the
     /// original. It must not take that one's place at the next restart there.
     pub(super) fn detect_copy(&mut self, theirs: ClusterId, notice: &Notice, now: Instant) {
-        let mut members = notice.deployment.iter().flat_map(|other| &other.members);
+        let mut members = notice.deployment.members.iter();
         let (own_address, ids) = (digest(self.own.info.gossip), &mut self.belonging.ids);
         if ids.former.contains(&theirs)
             && now >= self.created + self.options.interval * PREDECESSOR_INTERVALS
@@ -161,13 +161,11 @@ impl Machine {
             (Some(_), None) if !was_own => return false,
             (Some(_), None) | (None, _) => {}
         }
-        let deployment = notice.deployment.as_ref();
-        if !self.seeds_lead_to(notice) || deployment.is_some_and(|other| self.has_rival_in(other)) {
+        let deployment = &notice.deployment;
+        if !self.seeds_lead_to(notice) || self.has_rival_in(deployment) {
             return false;
         }
-        was_own
-            || self.is_member_process(header)
-            || deployment.is_some_and(|other| self.is_deployed_with(other, notice))
+        was_own || self.is_member_process(header) || self.is_deployed_with(deployment, notice)
     }
 
     /// True if the sender's cluster has most of this node's seeds. The only seed of a cluster goes
@@ -210,7 +208,7 @@ impl Machine {
         let mut for_theirs = 0;
         for seed in &self.seed_nodes.others {
             match self.strangers(now).find(|one| one.address == *seed) {
-                Some(one) => for_theirs += usize::from(one.id == Some(theirs) && one.votes),
+                Some(one) => for_theirs += usize::from(one.id == theirs && one.votes),
                 None => for_own += usize::from(self.is_live_at(*seed)),
             }
         }
@@ -243,7 +241,6 @@ impl Machine {
     }
 
     fn is_seed_of(&self, notice: &Notice) -> bool {
-        // An earlier release also expects any node that has the name of a member.
-        notice.expects_receiver && notice.deployment.is_some() || notice.lists(self.own.info.gossip)
+        notice.expects_receiver || notice.lists(self.own.info.gossip)
     }
 }

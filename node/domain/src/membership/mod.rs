@@ -266,7 +266,6 @@ impl Machine {
             self.counters.refused += 1;
             return;
         }
-        self.admission.note_process(member.gossip, member.process);
         let record = Record { info: member, version: Version::default(), started_ms: 0 };
         let first_check = self.round_due;
         let mut entry = Entry::new(record, first_check);
@@ -561,7 +560,7 @@ impl Machine {
         }
         let announced = self.is_member();
         let header = Header {
-            cluster_id: self.cluster_id().filter(|_| !self.admission.is_earlier(to)),
+            cluster_id: self.cluster_id(),
             sender: self.own_hash,
             process: self.own.info.process,
             announced,

@@ -26,8 +26,7 @@ pub(super) struct Notice {
     pub(super) expects_receiver: bool,
     /// The addresses of the sender, its seeds and some live members.
     pub(super) addresses: Vec<u64>,
-    /// `None`: one side runs a release before format level 5.
-    pub(super) deployment: Option<Deployment>,
+    pub(super) deployment: Deployment,
 }
 
 /// What shows whether two nodes with different ids belong together.
@@ -55,7 +54,7 @@ impl Notice {
 
     /// The id in the sender's configuration.
     pub(super) fn configured(&self) -> Option<ClusterId> {
-        self.deployment.as_ref()?.configured
+        self.deployment.configured
     }
 }
 
@@ -77,13 +76,13 @@ impl Machine {
             answers_summary: false,
             expects_receiver: self.seed_nodes.others.contains(&to),
             addresses: seeds.iter().copied().chain(members.iter().map(|(_, at)| *at)).collect(),
-            deployment: Some(Deployment {
+            deployment: Deployment {
                 configured: self.belonging.configured,
                 is_displaced: self.belonging.is_displaced(),
                 receivers_directory: self.members.get(receiver).map(|one| one.record.info.node),
                 seeds,
                 members,
-            }),
+            },
         }
     }
 }

@@ -533,7 +533,6 @@ impl Machine {
         }
         let name = record.info.name.clone();
         let beat = record.version.beat;
-        self.admission.note_process(record.info.gossip, record.info.process);
         let mut entry = Entry::new(record, now);
         entry.note_datacenter(&self.own.info, self.options.wide_factor);
         self.members.insert(hash, entry);
@@ -579,7 +578,6 @@ impl Machine {
         }
         let name = record.info.name.clone();
         let beat = record.version.beat;
-        self.admission.note_process(record.info.gossip, record.info.process);
         let beats = beat.heartbeat().saturating_sub(entry.record.version.beat.heartbeat());
         entry.late_beats = entry.late_beats.saturating_add(beats.max(1));
         entry.record = record;

@@ -7,7 +7,6 @@ use super::members::Entry;
 use super::probing::Probe;
 use super::types::{Health, JoinState, MemberInfo};
 use super::{Machine, hash_of};
-use crate::formats::{FormatLevel, Support};
 use starling_runtime::time::Instant;
 
 /// One member at one moment.
@@ -73,25 +72,6 @@ impl Machine {
             return self.own_health();
         }
         self.members.get(hash_of(name)).map_or(Health::Unknown, |entry| entry.health)
-    }
-
-    /// Whether all members can read formats of `level`. Each of `owners` counts, even if it is
-    /// down. Other members count until they are down or have stopped: most never come back.
-    #[doc(hidden)]
-    pub fn support(&self, level: FormatLevel, owners: &[&str]) -> Support {
-        let is_older = |entry: &&Entry| FormatLevel::of_nonce(entry.record.info.process) < level;
-        let counts = |entry: &Entry| {
-            !matches!(entry.health, Health::Down | Health::Stopped)
-                || owners.contains(&&*entry.record.info.name)
-        };
-        let has_level = |entry: &&Entry| !entry.record.info.is_placeholder();
-        if self.members.values().filter(has_level).filter(is_older).any(counts) {
-            return Support::Partial;
-        }
-        let is_known =
-            |hash| hash == self.own_hash || self.members.get(hash).filter(has_level).is_some();
-        let unknown = owners.iter().find(|name| !is_known(hash_of(name)));
-        unknown.map_or(Support::All, |name| Support::Unknown((*name).to_owned()))
     }
 
     fn own_health(&self) -> Health {

@@ -77,7 +77,7 @@ pub(super) struct Version {
 /// Start of every datagram: says who sends it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Header {
-    /// `None`: the sender has none yet, or one side runs an earlier release.
+    /// `None`: the sender has none yet.
     pub(super) cluster_id: Option<ClusterId>,
     /// Hash of the sender's name.
     pub(super) sender: u64,
@@ -229,9 +229,7 @@ fn put_message(out: &mut Vec<u8>, message: &Message) {
             let flags = [false, notice.answers_summary, notice.expects_receiver];
             out.put_slice(&flags.map(u8::from));
             put_numbers(out, &notice.addresses);
-            if let Some(deployment) = &notice.deployment {
-                put_deployment(out, deployment);
-            }
+            put_deployment(out, &notice.deployment);
         }
     }
 }
@@ -425,7 +423,7 @@ fn notice(from: &mut Decoder<'_>) -> Result<Notice, DecodeError> {
         answers_summary: from.u8("answers summary")? != 0,
         expects_receiver: from.u8("expects receiver")? != 0,
         addresses: list(from, 8, |from| from.u64("address"))?,
-        deployment: if from.remaining() > 0 { Some(deployment(from)?) } else { None },
+        deployment: deployment(from)?,
     })
 }
 

@@ -5,6 +5,11 @@ use std::time::Duration;
 
 use bytes::BufMut;
 
+use super::catalog::{AskVote, GetRing, Survey};
+use super::census::GetCensus;
+use super::floor::RaiseFloor;
+use super::register::{GetStanding, Propose, Vote};
+use super::report::GetWatermarks;
 use super::ring::RingRequest;
 use super::{
     Call, Exchanged, Fetched, Forwarded, FoundWrite, GetReport, Reply, Stored, WriteReply,
@@ -23,27 +28,36 @@ use starling_domain::tombstones::message as tombstones;
 use starling_runtime::mutant;
 
 /// The first byte of each request.
-mod tag {
-    pub(super) const PING: u8 = 0;
-    pub(super) const REPLICATE: u8 = 1;
-    pub(super) const FETCH: u8 = 2;
-    pub(super) const FETCH_UNLESS_SAME: u8 = 3;
-    pub(super) const WRITE: u8 = 4;
-    pub(super) const KEEP_HINT: u8 = 5;
-    pub(super) const FETCH_HINTED: u8 = 6;
-    pub(super) const EXCHANGE: u8 = 7;
-    pub(super) const HAND_OVER: u8 = 8;
-    pub(super) const COLLECT_TOMBSTONES: u8 = 9;
-    pub(super) const LIST: u8 = 10;
-    pub(super) const REPLICATE_FORWARDED: u8 = 11;
-    pub(super) const FIND_WRITE: u8 = 12;
-    pub(super) const STORE_FAR: u8 = 14;
-    pub(super) const LIST_BUCKET: u8 = 15;
-    pub(super) const WATCH: u8 = 16;
+pub(super) mod tag {
+    pub(crate) const PING: u8 = 0;
+    pub(crate) const REPLICATE: u8 = 1;
+    pub(crate) const FETCH: u8 = 2;
+    pub(crate) const FETCH_UNLESS_SAME: u8 = 3;
+    pub(crate) const WRITE: u8 = 4;
+    pub(crate) const KEEP_HINT: u8 = 5;
+    pub(crate) const FETCH_HINTED: u8 = 6;
+    pub(crate) const EXCHANGE: u8 = 7;
+    pub(crate) const HAND_OVER: u8 = 8;
+    pub(crate) const COLLECT_TOMBSTONES: u8 = 9;
+    pub(crate) const LIST: u8 = 10;
+    pub(crate) const REPLICATE_FORWARDED: u8 = 11;
+    pub(crate) const FIND_WRITE: u8 = 12;
+    /// A second byte follows: see [`ring`](crate::message::ring).
+    pub(crate) const RING: u8 = 13;
+    pub(crate) const STORE_FAR: u8 = 14;
+    pub(crate) const LIST_BUCKET: u8 = 15;
+    pub(crate) const WATCH: u8 = 16;
+    pub(crate) const GET_REPORT: u8 = 17;
+    pub(crate) const GET_WATERMARKS: u8 = 18;
+    pub(crate) const GET_CENSUS: u8 = 128;
+    pub(crate) const VOTE: u8 = 129;
+    pub(crate) const GET_STANDING: u8 = 131;
+    pub(crate) const RAISE_FLOOR: u8 = 132;
+    pub(crate) const GET_RING: u8 = 136;
+    pub(crate) const ASK_VOTE: u8 = 137;
+    pub(crate) const SURVEY: u8 = 138;
+    pub(crate) const PROPOSE: u8 = 144;
 }
-
-/// The first byte of each request about the [ring](super::ring).
-pub(super) const RING: u8 = 13;
 
 /// Any request, as it arrives.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,6 +79,15 @@ pub enum Request {
     CollectTombstones(CollectTombstones),
     Ring(RingRequest),
     GetReport(GetReport),
+    GetWatermarks(GetWatermarks),
+    GetCensus(GetCensus),
+    Vote(Vote),
+    Propose(Propose),
+    GetStanding(GetStanding),
+    RaiseFloor(RaiseFloor),
+    GetRing(GetRing),
+    AskVote(AskVote),
+    Survey(Survey),
 }
 
 /// Asks for a sign of life. The server itself answers; no handler sees it.
@@ -155,8 +178,7 @@ pub struct FindWrite {
 }
 
 /// Asks a home replica to answer once it has a write of `key` that is not in `seen`. A node that
-/// holds no replica sends it for a client that waits for changes. Changes nothing. Only for nodes
-/// that [know it](crate::Peer::can_watch).
+/// holds no replica sends it for a client that waits for changes. Changes nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Watch {
     /// The replica that is asked. Only its holder may answer.
@@ -427,6 +449,55 @@ impl Call for CollectTombstones {
 }
 
 impl Request {
+    /// The name of its kind, for logs and traces.
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::Ping(_) => "Ping",
+            Self::Replicate(_) => "Replicate",
+            Self::StoreFar(_) => "StoreFar",
+            Self::DeliverHint(_) => "DeliverHint",
+            Self::KeepHint(_) => "KeepHint",
+            Self::Fetch(_) => "Fetch",
+            Self::FetchHinted(_) => "FetchHinted",
+            Self::FindWrite(_) => "FindWrite",
+            Self::Watch(_) => "Watch",
+            Self::Write(_) => "Write",
+            Self::List(_) => "List",
+            Self::ListBucket(_) => "ListBucket",
+            Self::Exchange(_) => "Exchange",
+            Self::CollectTombstones(_) => "CollectTombstones",
+            Self::GetReport(_) => "GetReport",
+            Self::GetWatermarks(_) => "GetWatermarks",
+            Self::GetCensus(_) => "GetCensus",
+            Self::Vote(_) => "Vote",
+            Self::Propose(_) => "Propose",
+            Self::GetStanding(_) => "GetStanding",
+            Self::RaiseFloor(_) => "RaiseFloor",
+            Self::GetRing(_) => "GetRing",
+            Self::AskVote(_) => "AskVote",
+            Self::Survey(_) => "Survey",
+            Self::Ring(RingRequest::TakeOver(_)) => "TakeOver",
+            Self::Ring(RingRequest::Taken(_)) => "Taken",
+            Self::Ring(RingRequest::WasTaken(_)) => "WasTaken",
+            Self::Ring(RingRequest::GetMoves(_)) => "GetMoves",
+        }
+    }
+
+    /// True if it is answered whatever the sender's ring and policies are. Such a request reads no
+    /// key, and may be what brings the sender up to date.
+    pub const fn is_for_any_ring(&self) -> bool {
+        matches!(
+            self,
+            Self::Ring(_)
+                | Self::GetRing(_)
+                | Self::AskVote(_)
+                | Self::Survey(_)
+                | Self::RaiseFloor(_)
+                | Self::GetReport(_)
+                | Self::GetWatermarks(_)
+        )
+    }
+
     pub(super) fn decode(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         let tag = from.u8("request tag")?;
         Ok(match tag {
@@ -495,7 +566,17 @@ impl Request {
                 let question = tombstones::Question::decode(from)?;
                 Self::CollectTombstones(CollectTombstones { ring, question })
             }
-            RING => Self::Ring(RingRequest::decode(from)?),
+            tag::RING => Self::Ring(RingRequest::decode(from)?),
+            tag::GET_REPORT => Self::GetReport(GetReport),
+            tag::GET_WATERMARKS => Self::GetWatermarks(GetWatermarks::decode(from)?),
+            tag::GET_CENSUS => Self::GetCensus(GetCensus::decode(from)?),
+            tag::VOTE => Self::Vote(Vote::decode(from)?),
+            tag::PROPOSE => Self::Propose(Propose::decode(from)?),
+            tag::GET_STANDING => Self::GetStanding(GetStanding::decode(from)?),
+            tag::RAISE_FLOOR => Self::RaiseFloor(RaiseFloor::decode(from)?),
+            tag::GET_RING => Self::GetRing(GetRing),
+            tag::ASK_VOTE => Self::AskVote(AskVote::decode(from)?),
+            tag::SURVEY => Self::Survey(Survey::decode(from)?),
             _ => return Err(DecodeError::Invalid("request tag")),
         })
     }

@@ -1,22 +1,19 @@
-//! Requests about the [catalog](starling_domain::catalog) of bucket policies. Between peers of its
-//! format level, the first two take the place of [`GetRing`](super::ring::GetRing) and
-//! [`AskVote`](super::ring::AskVote).
+//! Requests about a ring together with its [catalog](starling_domain::catalog) of bucket policies.
 
-use super::extension::{ASK_VOTE, GET_RING, SURVEY};
-use super::{Call, Reply};
+use super::Call;
+use super::calls::tag;
 use starling_domain::catalog::Catalog;
 use starling_domain::codec::{DecodeError, Decoder, Encode};
-use starling_domain::formats::FormatLevel;
 use starling_domain::ring::vote::{Answer, Question};
 use starling_domain::ring::{RingNumber, RingRecord};
 
 /// Asks for the latest ring that a node knows, and its catalog. A lost one is repeated.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GetRingAndCatalog;
+pub struct GetRing;
 
 /// Asks a voter for its vote on a ring and its catalog. A lost one costs a ballot.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AskVoteWithCatalog {
+pub struct AskVote {
     /// The question about the ring.
     pub question: Question,
     /// The catalog of the record that is to be accepted.
@@ -45,74 +42,68 @@ pub struct Surveyed {
     pub base: Catalog,
 }
 
-/// Reads all of a reply with `read`.
-fn read_reply<T>(
-    reply: Reply,
-    read: impl FnOnce(&mut Decoder<'_>) -> Result<T, DecodeError>,
-) -> Option<T> {
-    let Reply::Report(bytes) = reply else { return None };
-    let mut from = Decoder::new(&bytes);
-    let value = read(&mut from).ok()?;
-    from.finish().ok().map(|()| value)
+/// The response to a [`GetRing`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LatestRing {
+    /// The ring.
+    pub record: RingRecord,
+    /// Its catalog.
+    pub catalog: Catalog,
 }
 
-impl GetRingAndCatalog {
-    /// Encodes the response.
-    pub fn respond(record: &RingRecord, catalog: &Catalog) -> Reply {
-        let mut out = Vec::new();
-        out.put_block(&record.to_bytes());
-        catalog.encode(&mut out);
-        Reply::Report(out)
+/// The response to an [`AskVote`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RingVote {
+    /// The vote.
+    pub answer: Answer,
+    /// The catalog of the record in it.
+    pub catalog: Catalog,
+}
+
+impl LatestRing {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.put_block(&self.record.to_bytes());
+        self.catalog.encode(out);
     }
 }
 
-impl Call for GetRingAndCatalog {
-    type Reply = (RingRecord, Catalog);
+impl Call for GetRing {
+    type Reply = LatestRing;
 
     fn encode(&self, out: &mut Vec<u8>) {
-        out.push(GET_RING);
+        out.push(tag::GET_RING);
     }
 
-    fn reply(from: Reply) -> Option<Self::Reply> {
-        read_reply(from, |from| {
-            Ok((RingRecord::from_bytes(from.block("record")?)?, Catalog::decode(from)?))
-        })
-    }
-
-    fn level(&self) -> FormatLevel {
-        FormatLevel::CATALOG
+    fn decode_block(from: &mut Decoder<'_>) -> Result<LatestRing, DecodeError> {
+        let record = RingRecord::from_bytes(from.block("record")?)?;
+        Ok(LatestRing { record, catalog: Catalog::decode(from)? })
     }
 }
 
-impl AskVoteWithCatalog {
+impl AskVote {
     pub(super) fn decode(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         Ok(Self { question: Question::decode(from)?, catalog: Catalog::decode(from)? })
     }
+}
 
-    /// Encodes the response: the answer, and the catalog of the record in it.
-    pub fn respond((answer, catalog): (Answer, Catalog)) -> Reply {
-        let mut out = Vec::new();
-        answer.encode(&mut out);
-        catalog.encode(&mut out);
-        Reply::Report(out)
+impl RingVote {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        self.answer.encode(out);
+        self.catalog.encode(out);
     }
 }
 
-impl Call for AskVoteWithCatalog {
-    type Reply = (Answer, Catalog);
+impl Call for AskVote {
+    type Reply = RingVote;
 
     fn encode(&self, out: &mut Vec<u8>) {
-        out.push(ASK_VOTE);
+        out.push(tag::ASK_VOTE);
         self.question.encode(out);
         self.catalog.encode(out);
     }
 
-    fn reply(from: Reply) -> Option<Self::Reply> {
-        read_reply(from, |from| Ok((Answer::decode(from)?, Catalog::decode(from)?)))
-    }
-
-    fn level(&self) -> FormatLevel {
-        FormatLevel::CATALOG
+    fn decode_block(from: &mut Decoder<'_>) -> Result<RingVote, DecodeError> {
+        Ok(RingVote { answer: Answer::decode(from)?, catalog: Catalog::decode(from)? })
     }
 }
 
@@ -122,13 +113,14 @@ impl Survey {
         let bucket = Some(from.str("bucket")?.to_owned()).filter(|name| !name.is_empty());
         Ok(Self { ring, bucket })
     }
+}
 
-    /// Encodes the response.
-    pub fn respond(surveyed: Surveyed) -> Reply {
-        let mut out = vec![surveyed.has_keys.into(), surveyed.lacks_votes.into()];
-        out.put_varint(surveyed.ring.word());
-        surveyed.base.encode(&mut out);
-        Reply::Report(out)
+impl Surveyed {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.push(self.has_keys.into());
+        out.push(self.lacks_votes.into());
+        out.put_varint(self.ring.word());
+        self.base.encode(out);
     }
 }
 
@@ -136,24 +128,18 @@ impl Call for Survey {
     type Reply = Surveyed;
 
     fn encode(&self, out: &mut Vec<u8>) {
-        out.push(SURVEY);
+        out.push(tag::SURVEY);
         out.put_varint(self.ring.word());
         out.put_block(self.bucket.as_deref().unwrap_or_default().as_bytes());
     }
 
-    fn reply(from: Reply) -> Option<Surveyed> {
-        read_reply(from, |from| {
-            Ok(Surveyed {
-                has_keys: from.flag("keys")?,
-                lacks_votes: from.flag("votes")?,
-                ring: RingNumber::of_word(from.varint("ring")?),
-                base: Catalog::decode(from)?,
-            })
+    fn decode_block(from: &mut Decoder<'_>) -> Result<Surveyed, DecodeError> {
+        Ok(Surveyed {
+            has_keys: from.flag("keys")?,
+            lacks_votes: from.flag("votes")?,
+            ring: RingNumber::of_word(from.varint("ring")?),
+            base: Catalog::decode(from)?,
         })
-    }
-
-    fn level(&self) -> FormatLevel {
-        FormatLevel::CATALOG
     }
 }
 
@@ -162,35 +148,24 @@ mod tests {
     use starling_domain::catalog::BucketPolicy;
     use starling_domain::ring::vote::Ballot;
 
-    use super::super::extension::Extension;
+    use super::super::tests::{arrived, replied};
+    use super::super::{Reply, Request};
     use super::*;
-
-    fn arrived(request: &impl Call) -> Extension {
-        let mut bytes = Vec::new();
-        request.encode(&mut bytes);
-        let mut from = Decoder::new(&bytes);
-        let request = Extension::decode(&mut from).unwrap();
-        from.finish().unwrap();
-        request
-    }
 
     #[test]
     fn requests_and_responses_cross_the_wire() {
         let (ring, base) = (RingNumber::FIRST, Catalog::default().begin(2, "b", BucketPolicy::Lww));
         for bucket in [None, Some("b".to_owned())] {
             let survey = Survey { ring, bucket };
-            assert_eq!(arrived(&survey), Extension::Survey(survey));
+            assert_eq!(arrived(&survey), Request::Survey(survey));
         }
         let question = Question { after: ring, ballot: Ballot::new(1, 7, false), record: None };
-        let vote = AskVoteWithCatalog { question, catalog: base.clone() };
-        assert_eq!(arrived(&vote), Extension::AskVote(vote));
+        let vote = AskVote { question, catalog: base.clone() };
+        assert_eq!(arrived(&vote), Request::AskVote(vote));
 
-        let voted = (Answer::Accepted, base.clone());
-        assert_eq!(
-            AskVoteWithCatalog::reply(AskVoteWithCatalog::respond(voted.clone())),
-            Some(voted)
-        );
+        let voted = RingVote { answer: Answer::Accepted, catalog: base.clone() };
+        assert_eq!(replied::<AskVote>(Reply::RingVote(voted.clone().into())), Some(voted));
         let surveyed = Surveyed { ring, has_keys: true, lacks_votes: false, base };
-        assert_eq!(Survey::reply(Survey::respond(surveyed.clone())), Some(surveyed));
+        assert_eq!(replied::<Survey>(Reply::Surveyed(surveyed.clone().into())), Some(surveyed));
     }
 }

@@ -2,10 +2,9 @@
 
 use bytes::BufMut;
 
-use super::extension::RAISE_FLOOR;
-use super::{Call, Reply};
+use super::Call;
+use super::calls::tag;
 use starling_domain::codec::{DecodeError, Decoder, Encode};
-use starling_domain::formats::FormatLevel;
 
 /// Asks a node to raise its floor. The reply says that this is durable. A lost one is repeated with
 /// its import.
@@ -16,33 +15,28 @@ impl RaiseFloor {
     pub(super) fn decode(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         from.varint("floor").map(Self)
     }
-
-    /// Encodes the response.
-    pub fn respond((): ()) -> Reply {
-        Reply::Report(Vec::new())
-    }
 }
 
 impl Call for RaiseFloor {
     type Reply = ();
 
     fn encode(&self, out: &mut Vec<u8>) {
-        out.put_u8(RAISE_FLOOR);
+        out.put_u8(tag::RAISE_FLOOR);
         out.put_varint(self.0);
     }
 
-    fn reply(from: Reply) -> Option<()> {
-        (from == Self::respond(())).then_some(())
-    }
-
-    fn level(&self) -> FormatLevel {
-        FormatLevel::CATALOG
+    fn decode_block(from: &mut Decoder<'_>) -> Result<(), DecodeError> {
+        if from.remaining() > 0 {
+            return Err(DecodeError::Invalid("reply to a floor"));
+        }
+        Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::extension::Extension;
+    use super::super::tests::{arrived, replied};
+    use super::super::{Reply, Request};
     use super::*;
 
     #[test]
@@ -50,8 +44,7 @@ mod tests {
         let mut bytes = Vec::new();
         RaiseFloor(300).encode(&mut bytes);
         assert_eq!(bytes, [132, 172, 2]);
-        let arrived = Extension::decode(&mut Decoder::new(&bytes));
-        assert_eq!(arrived, Ok(Extension::RaiseFloor(RaiseFloor(300))));
-        assert_eq!([RaiseFloor::respond(()), Reply::Pong].map(RaiseFloor::reply), [Some(()), None]);
+        assert_eq!(arrived(&RaiseFloor(300)), Request::RaiseFloor(RaiseFloor(300)));
+        assert_eq!([Reply::FloorRaised, Reply::Pong].map(replied::<RaiseFloor>), [Some(()), None]);
     }
 }

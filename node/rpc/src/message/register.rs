@@ -1,14 +1,12 @@
-//! The [extensions](super::extension) that replicate [registers](starling_domain::register).
+//! The requests that replicate [registers](starling_domain::register).
 
 use std::sync::Arc;
 
 use bytes::BufMut;
 
-use super::calls::decode_replica;
-use super::extension::{GET_STANDING, PROPOSE, PROPOSE_WITH_CLOCK, VOTE};
-use super::{Call, Reply};
+use super::Call;
+use super::calls::{decode_replica, tag};
 use starling_domain::codec::{DecodeError, Decoder, Encode};
-use starling_domain::formats::FormatLevel;
 use starling_domain::key::Key;
 use starling_domain::object::Object;
 use starling_domain::register::command::{Action, Command, Condition, Outcome, Tags};
@@ -50,8 +48,7 @@ pub struct Voted {
     pub is_current: bool,
     /// The register, which is left out after a proposal. Or the round that a ballot must exceed.
     pub state: Result<Arc<Object>, u64>,
-    /// The holder's wall clock, in Unix milliseconds. `None`: the vote is this node's own, or the
-    /// holder's release does not tell. It comes last, where such a release does not look.
+    /// The holder's wall clock, in Unix milliseconds. `None`: the vote is this node's own.
     pub clock: Option<u64>,
 }
 
@@ -62,13 +59,6 @@ pub struct Propose {
     pub key: Key,
     /// The command.
     pub command: Command,
-    /// `None`: the sender or the receiver is below [`FormatLevel::CATALOG`].
-    pub clock: Option<SenderClock>,
-}
-
-/// What a proposer must know of the time at the node that took a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SenderClock {
     /// The TTL from which the command's expiry was computed; `None`: it has none, or a fixed one.
     pub ttl_ms: Option<u64>,
 }
@@ -89,7 +79,7 @@ pub struct Standings {
     /// For each replica; `None`: the node does not have it.
     pub replicas: Vec<Option<Standing>>,
     /// All its partitions that were verified while a home replica was away, and may still lack that
-    /// one's writes. They come last, if there are any: earlier releases know none.
+    /// one's writes. They fill the rest of the reply.
     pub incomplete: Vec<u32>,
 }
 
@@ -101,9 +91,6 @@ pub struct Standing {
     /// When its copy was last replaced or rebuilt.
     pub since: Moment,
 }
-
-/// Stands where release 4092c866 reads a time by which it expires values.
-const NO_TIME: u64 = 0;
 
 type Decoded<T> = Result<T, DecodeError>;
 
@@ -131,11 +118,6 @@ fn object(from: &mut Decoder<'_>) -> Decoded<Arc<Object>> {
     Object::decode(from).map(Arc::new)
 }
 
-fn read_reply<T>(reply: Reply, get: impl FnOnce(&mut Decoder<'_>) -> Decoded<T>) -> Option<T> {
-    let Reply::Report(bytes) = reply else { return None };
-    get(&mut Decoder::new(&bytes)).ok()
-}
-
 impl Moment {
     fn encode(&self, out: &mut Vec<u8>) {
         out.put_u64(self.process);
@@ -157,22 +139,20 @@ impl Vote {
             known: list(from, Moment::decode)?,
         })
     }
+}
 
-    /// Encodes the response.
-    pub fn respond(voted: Voted) -> Reply {
-        let mut out = Vec::with_capacity(32 + voted.state.as_ref().map_or(0, |o| o.size_bytes()));
-        voted.moment.encode(&mut out);
-        out.put_varint(u64::from(voted.fence));
-        out.extend([voted.is_voter, voted.is_current, voted.state.is_ok()].map(u8::from));
-        match voted.state {
-            Ok(state) => state.encode(&mut out),
-            Err(round) => out.put_varint(round),
+impl Voted {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        self.moment.encode(out);
+        out.put_varint(u64::from(self.fence));
+        out.extend([self.is_voter, self.is_current, self.state.is_ok()].map(u8::from));
+        match &self.state {
+            Ok(state) => state.encode(out),
+            Err(round) => out.put_varint(*round),
         }
-        if let Some(wall_ms) = voted.clock {
+        if let Some(wall_ms) = self.clock {
             out.put_varint(wall_ms);
-            out.put_varint(NO_TIME);
         }
-        Reply::Report(out)
     }
 }
 
@@ -180,34 +160,29 @@ impl Call for Vote {
     type Reply = Voted;
 
     fn encode(&self, out: &mut Vec<u8>) {
-        out.put_u8(VOTE);
+        out.put_u8(tag::VOTE);
         out.put_varint(u64::from(self.replica.0));
         self.key.encode(out);
         put_list(out, self.offer.as_slice(), |offer, out| offer.encode(out));
         put_list(out, &self.known, Moment::encode);
     }
 
-    fn reply(from: Reply) -> Option<Voted> {
-        read_reply(from, |from| {
-            let (moment, fence) = (Moment::decode(from)?, from.varint_u32("fence")?);
-            let (is_voter, is_current) = (from.flag("flag")?, from.flag("flag")?);
-            let state =
-                if from.flag("flag")? { Ok(object(from)?) } else { Err(from.varint("round")?) };
-            let clock = match from.remaining() {
-                0 => None,
-                _ => Some(from.varint("clock")?),
-            };
-            Ok(Voted { moment, fence, is_voter, is_current, state, clock })
-        })
-    }
-
-    fn level(&self) -> FormatLevel {
-        FormatLevel::EXTENSIONS
+    fn decode_block(from: &mut Decoder<'_>) -> Decoded<Voted> {
+        let (moment, fence) = (Moment::decode(from)?, from.varint_u32("fence")?);
+        let (is_voter, is_current) = (from.flag("flag")?, from.flag("flag")?);
+        let state = if from.flag("flag")? { Ok(object(from)?) } else { Err(from.varint("round")?) };
+        let clock = match from.remaining() {
+            0 => None,
+            _ => Some(from.varint("clock")?),
+        };
+        Ok(Voted { moment, fence, is_voter, is_current, state, clock })
     }
 }
 
 impl Propose {
     pub(super) fn decode(from: &mut Decoder<'_>) -> Decoded<Self> {
+        from.varint("reserved")?;
+        let ttl_ms = number(from)?;
         let key = Key::decode(from)?;
         let mut tags = || match from.u8("condition")? {
             0 => Ok(None),
@@ -222,35 +197,27 @@ impl Propose {
             3 => Action::Renew(from.varint("expiry")?),
             _ => return Err(DecodeError::Invalid("action")),
         };
-        Ok(Self { key, command: Command { condition, action }, clock: None })
+        Ok(Self { key, command: Command { condition, action }, ttl_ms })
     }
+}
 
-    pub(super) fn decode_with_clock(from: &mut Decoder<'_>) -> Decoded<Self> {
-        from.varint("clock")?;
-        let clock = SenderClock { ttl_ms: number(from)? };
-        Ok(Self { clock: Some(clock), ..Self::decode(from)? })
-    }
-
-    /// Encodes the response.
-    pub fn respond(outcome: Outcome) -> Reply {
-        let mut out = Vec::new();
-        match outcome {
-            Outcome::Read(object) => {
-                out.put_u8(0);
-                object.encode(&mut out);
-            }
-            Outcome::Written(version) => {
-                out.put_u8(1);
-                put_number(version, &mut out);
-            }
-            Outcome::Unmet(version) => {
-                out.put_u8(2);
-                put_number(version, &mut out);
-            }
-            Outcome::Unavailable => out.put_u8(3),
-            Outcome::Unknown => out.put_u8(4),
+/// Appends the fields of the reply to a [`Propose`].
+pub(super) fn encode_outcome(outcome: &Outcome, out: &mut Vec<u8>) {
+    match outcome {
+        Outcome::Read(object) => {
+            out.put_u8(0);
+            object.encode(out);
         }
-        Reply::Report(out)
+        Outcome::Written(version) => {
+            out.put_u8(1);
+            put_number(*version, out);
+        }
+        Outcome::Unmet(version) => {
+            out.put_u8(2);
+            put_number(*version, out);
+        }
+        Outcome::Unavailable => out.put_u8(3),
+        Outcome::Unknown => out.put_u8(4),
     }
 }
 
@@ -259,14 +226,10 @@ impl Call for Propose {
 
     fn encode(&self, out: &mut Vec<u8>) {
         let Command { condition, action } = &self.command;
-        match self.clock {
-            None => out.put_u8(PROPOSE),
-            Some(SenderClock { ttl_ms }) => {
-                out.put_u8(PROPOSE_WITH_CLOCK);
-                out.put_varint(NO_TIME);
-                put_number(ttl_ms, out);
-            }
-        }
+        out.put_u8(tag::PROPOSE);
+        // A reserved number.
+        out.put_varint(0);
+        put_number(self.ttl_ms, out);
         self.key.encode(out);
         for tags in [&condition.matches, &condition.none_match] {
             match tags {
@@ -293,18 +256,14 @@ impl Call for Propose {
         }
     }
 
-    fn reply(from: Reply) -> Option<Outcome> {
-        read_reply(from, |from| match from.u8("outcome")? {
+    fn decode_block(from: &mut Decoder<'_>) -> Decoded<Outcome> {
+        match from.u8("outcome")? {
             0 => object(from).map(Outcome::Read),
             1 => number(from).map(Outcome::Written),
             2 => number(from).map(Outcome::Unmet),
             3 => Ok(Outcome::Unavailable),
             _ => Ok(Outcome::Unknown),
-        })
-    }
-
-    fn level(&self) -> FormatLevel {
-        if self.clock.is_some() { FormatLevel::CATALOG } else { FormatLevel::EXTENSIONS }
+        }
     }
 }
 
@@ -314,19 +273,20 @@ impl GetStanding {
             list(from, |from| Ok((from.varint_u32("partition")?, decode_replica(from)?)));
         Ok(Self { replicas: replicas? })
     }
+}
 
-    /// Encodes the response.
-    pub fn respond(standings: &Standings) -> Reply {
-        let mut out = Vec::new();
-        out.put_varint(standings.floor);
-        put_list(&mut out, &standings.replicas, |standing, out| {
+impl Standings {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.put_varint(self.floor);
+        put_list(out, &self.replicas, |standing, out| {
             put_list(out, standing.as_slice(), |standing, out| {
                 out.put_u8(standing.is_voter.into());
                 standing.since.encode(out);
             });
         });
-        standings.incomplete.iter().for_each(|partition| out.put_varint(u64::from(*partition)));
-        Reply::Report(out)
+        for partition in &self.incomplete {
+            out.put_varint(u64::from(*partition));
+        }
     }
 }
 
@@ -334,48 +294,34 @@ impl Call for GetStanding {
     type Reply = Standings;
 
     fn encode(&self, out: &mut Vec<u8>) {
-        out.put_u8(GET_STANDING);
+        out.put_u8(tag::GET_STANDING);
         put_list(out, &self.replicas, |(partition, replica), out| {
             out.put_varint(u64::from(*partition));
             out.put_varint(u64::from(replica.0));
         });
     }
 
-    fn reply(from: Reply) -> Option<Standings> {
-        read_reply(from, |from| {
-            let floor = from.varint("floor")?;
-            let standing = |from: &mut Decoder<'_>| {
-                Ok(Standing { is_voter: from.flag("flag")?, since: Moment::decode(from)? })
-            };
-            let replicas = list(from, |from| Ok(list(from, standing)?.pop()))?;
-            let rest = || (from.remaining() > 0).then(|| from.varint_u32("partition"));
-            Ok(Standings {
-                floor,
-                replicas,
-                incomplete: std::iter::from_fn(rest).collect::<Decoded<_>>()?,
-            })
+    fn decode_block(from: &mut Decoder<'_>) -> Decoded<Standings> {
+        let floor = from.varint("floor")?;
+        let standing = |from: &mut Decoder<'_>| {
+            Ok(Standing { is_voter: from.flag("flag")?, since: Moment::decode(from)? })
+        };
+        let replicas = list(from, |from| Ok(list(from, standing)?.pop()))?;
+        let rest = || (from.remaining() > 0).then(|| from.varint_u32("partition"));
+        Ok(Standings {
+            floor,
+            replicas,
+            incomplete: std::iter::from_fn(rest).collect::<Decoded<_>>()?,
         })
-    }
-
-    fn level(&self) -> FormatLevel {
-        FormatLevel::EXTENSIONS
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::extension::Extension;
+    use super::super::tests::{arrived, replied};
+    use super::super::{Reply, Request};
     use super::*;
     use starling_domain::register::Ballot;
-
-    fn arrived(request: &impl Call) -> Extension {
-        let mut bytes = Vec::new();
-        request.encode(&mut bytes);
-        let mut from = Decoder::new(&bytes);
-        let request = Extension::decode(&mut from).unwrap();
-        from.finish().unwrap();
-        request
-    }
 
     #[test]
     fn requests_and_responses_cross_the_wire() {
@@ -385,10 +331,10 @@ mod tests {
         for state in [Ok(object.clone()), Err(9)] {
             let offer = state.clone().ok();
             let vote = Vote { replica, key: key.clone(), offer, known: vec![moment] };
-            assert_eq!(arrived(&vote), Extension::Vote(vote));
+            assert_eq!(arrived(&vote), Request::Vote(vote));
             let clock = state.is_ok().then_some(1 << 40);
             let voted = Voted { moment, fence: 3, is_voter: true, is_current: false, state, clock };
-            assert_eq!(Vote::reply(Vote::respond(voted.clone())), Some(voted));
+            assert_eq!(replied::<Vote>(Reply::Voted(voted.clone())), Some(voted));
         }
         for (version, action, outcome) in [
             (None, Action::Read, Outcome::Read(object)),
@@ -398,15 +344,15 @@ mod tests {
             (None, Action::Renew(5), Outcome::Unknown),
         ] {
             let command = Command { condition: Condition::is(version), action };
-            let clock = version.map(|_| SenderClock { ttl_ms: Some(9) });
-            let propose = Propose { key: key.clone(), command, clock };
-            assert_eq!(arrived(&propose), Extension::Propose(propose));
-            assert_eq!(Propose::reply(Propose::respond(outcome.clone())), Some(outcome));
+            let ttl_ms = version.map(|_| 9);
+            let propose = Propose { key: key.clone(), command, ttl_ms };
+            assert_eq!(arrived(&propose), Request::Propose(propose));
+            assert_eq!(replied::<Propose>(Reply::Proposed(outcome.clone())), Some(outcome));
         }
         let request = GetStanding { replicas: vec![(500, replica)] };
-        assert_eq!(arrived(&request), Extension::GetStanding(request));
+        assert_eq!(arrived(&request), Request::GetStanding(request));
         let replicas = vec![None, Some(Standing { is_voter: true, since: moment })];
         let standings = Standings { floor: 4, replicas, incomplete: vec![3, 500] };
-        assert_eq!(GetStanding::reply(GetStanding::respond(&standings)), Some(standings));
+        assert_eq!(replied::<GetStanding>(Reply::Standings(standings.clone())), Some(standings));
     }
 }

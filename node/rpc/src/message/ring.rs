@@ -1,10 +1,10 @@
-//! Requests about the ring: its record, the vote on the next one, and replicas that move.
+//! Requests about the replicas that move when the ring changes.
 
 use super::{Call, Reply};
 use starling_domain::causality::NodeId;
 use starling_domain::codec::{DecodeError, Decoder, Encode};
 use starling_domain::ring::handover::{Outcome, Verdict};
-use starling_domain::ring::{ReplicaId, RingNumber, RingRecord, vote};
+use starling_domain::ring::{ReplicaId, RingNumber};
 
 /// Most partitions that one request is about.
 pub const PARTITIONS_MAX: usize = 256;
@@ -13,8 +13,6 @@ pub const PARTITIONS_MAX: usize = 256;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each variant is the struct of its name")]
 pub enum RingRequest {
-    GetRing(GetRing),
-    AskVote(AskVote),
     TakeOver(TakeOver),
     Taken(Taken),
     WasTaken(WasTaken),
@@ -24,10 +22,6 @@ pub enum RingRequest {
 /// Any reply to these, as it crosses the wire.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RingReply {
-    /// To [`GetRing`].
-    Ring(Box<RingRecord>),
-    /// To [`AskVote`].
-    Vote(Box<vote::Answer>),
     /// To [`TakeOver`]: one for each partition.
     Verdicts(Vec<Verdict>),
     /// To [`Taken`].
@@ -37,15 +31,6 @@ pub enum RingReply {
     /// To [`GetMoves`].
     Moves(Moves),
 }
-
-/// Asks for the latest ring that a node knows. Sent to a member that has a newer one. A lost one is
-/// repeated.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GetRing;
-
-/// Asks a voter for its vote. A lost one costs a ballot.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AskVote(pub vote::Question);
 
 /// Asks the holder of replicas to give them to the sender, which has copied them. Repeating is
 /// harmless.
@@ -130,8 +115,6 @@ pub struct Moves {
 }
 
 mod tag {
-    pub(super) const GET_RING: u8 = 0;
-    pub(super) const ASK_VOTE: u8 = 1;
     pub(super) const TAKE_OVER: u8 = 2;
     pub(super) const TAKEN: u8 = 3;
     pub(super) const WAS_TAKEN: u8 = 4;
@@ -140,32 +123,7 @@ mod tag {
 
 /// Appends the tag of all requests about the ring, and that of this one.
 fn begin(tag: u8, out: &mut Vec<u8>) {
-    out.extend([super::calls::RING, tag]);
-}
-
-impl Call for GetRing {
-    type Reply = Box<RingRecord>;
-
-    fn encode(&self, out: &mut Vec<u8>) {
-        begin(tag::GET_RING, out);
-    }
-
-    fn reply(from: Reply) -> Option<Self::Reply> {
-        if let Reply::Ring(RingReply::Ring(record)) = from { Some(record) } else { None }
-    }
-}
-
-impl Call for AskVote {
-    type Reply = Box<vote::Answer>;
-
-    fn encode(&self, out: &mut Vec<u8>) {
-        begin(tag::ASK_VOTE, out);
-        self.0.encode(out);
-    }
-
-    fn reply(from: Reply) -> Option<Self::Reply> {
-        if let Reply::Ring(RingReply::Vote(answer)) = from { Some(answer) } else { None }
-    }
+    out.extend([super::calls::tag::RING, tag]);
 }
 
 impl Call for TakeOver {
@@ -247,8 +205,6 @@ impl RingRequest {
     pub(super) fn decode(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         let partition = |from: &mut Decoder<'_>| from.varint_u32("partition");
         Ok(match from.u8("ring request")? {
-            tag::GET_RING => Self::GetRing(GetRing),
-            tag::ASK_VOTE => Self::AskVote(AskVote(vote::Question::decode(from)?)),
             tag::TAKE_OVER => Self::TakeOver(TakeOver {
                 ring: RingNumber::of_word(from.varint("ring")?),
                 folder: NodeId(from.varint("folder")?),
@@ -279,14 +235,6 @@ impl RingRequest {
 impl RingReply {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Self::Ring(record) => {
-                out.push(0);
-                out.put_block(&record.to_bytes());
-            }
-            Self::Vote(answer) => {
-                out.push(1);
-                answer.encode(out);
-            }
             Self::Verdicts(verdicts) => {
                 out.push(2);
                 out.put_varint(verdicts.len() as u64);
@@ -324,8 +272,6 @@ impl RingReply {
     pub(super) fn decode(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         let invalid = || DecodeError::Invalid("ring reply");
         Ok(match from.u8("ring reply")? {
-            0 => Self::Ring(Box::new(RingRecord::from_bytes(from.block("record")?)?)),
-            1 => Self::Vote(Box::new(vote::Answer::decode(from)?)),
             2 => Self::Verdicts(list(from, 1, |from| match from.u8("verdict")? {
                 0 => Ok(Verdict::Given),
                 1 => Ok(Verdict::Differs),

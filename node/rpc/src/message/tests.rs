@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::ring::{
-    GetMoves, GetRing, Moves, RingReply, RingRequest, TakeOver, Taken, TakenBy, Want, WasTaken,
+    GetMoves, Moves, RingReply, RingRequest, TakeOver, Taken, TakenBy, Want, WasTaken,
 };
 use super::*;
 use crate::frame::{FrameReader, HEADER_BYTES, PAYLOAD_BYTES_MAX};
@@ -18,14 +18,27 @@ use starling_domain::quorum::Level;
 use starling_domain::ring::handover::{Outcome, Verdict};
 use starling_domain::ring::{DatacenterId, RingNumber};
 
-/// Decodes a request that is no extension.
-fn decode_request(
-    payload: &[u8],
-    now: Instant,
-) -> Result<((u64, u32), RequestHead, Request), DecodeError> {
-    match super::decode_request(payload, now)? {
-        (numbers, head, Body::Request(request)) => Ok((numbers, head, request)),
-        (_, _, Body::Extension(_)) => Err(DecodeError::Invalid("extension")),
+/// What a peer reads of `request`.
+pub(super) fn arrived(request: &impl Call) -> Request {
+    let mut bytes = Vec::new();
+    request.encode(&mut bytes);
+    let mut from = Decoder::new(&bytes);
+    let request = Request::decode(&mut from).unwrap();
+    from.finish().unwrap();
+    request
+}
+
+/// What the sender of a request `C` reads of `reply`.
+pub(super) fn replied<C: Call>(reply: Reply) -> Option<C::Reply> {
+    let (_, received) = decode_reply(&reply_frame(&Ok(reply))[HEADER_BYTES..]).unwrap();
+    received.unwrap().reply_to::<C>()
+}
+
+/// A reply that has the bytes of `received`. The JSON of a report is any block.
+fn as_sent(received: Received) -> Reply {
+    match received {
+        Received::Tagged(reply) => reply,
+        Received::Block(bytes) => Reply::Report(bytes),
     }
 }
 
@@ -107,13 +120,20 @@ impl Call for Request {
             Request::ListBucket(call) => call.encode(out),
             Request::Exchange(call) => call.encode(out),
             Request::CollectTombstones(call) => call.encode(out),
-            Request::Ring(RingRequest::GetRing(call)) => call.encode(out),
-            Request::Ring(RingRequest::AskVote(call)) => call.encode(out),
             Request::Ring(RingRequest::TakeOver(call)) => call.encode(out),
             Request::Ring(RingRequest::Taken(call)) => call.encode(out),
             Request::Ring(RingRequest::WasTaken(call)) => call.encode(out),
             Request::Ring(RingRequest::GetMoves(call)) => call.encode(out),
             Request::GetReport(call) => call.encode(out),
+            Request::GetWatermarks(call) => call.encode(out),
+            Request::GetCensus(call) => call.encode(out),
+            Request::Vote(call) => call.encode(out),
+            Request::Propose(call) => call.encode(out),
+            Request::GetStanding(call) => call.encode(out),
+            Request::RaiseFloor(call) => call.encode(out),
+            Request::GetRing(call) => call.encode(out),
+            Request::AskVote(call) => call.encode(out),
+            Request::Survey(call) => call.encode(out),
         }
     }
 
@@ -169,7 +189,6 @@ fn requests() -> Vec<Request> {
         Request::StoreFar(far(None, true)),
         Request::StoreFar(far(Some(forwarded), false)),
         Request::DeliverHint(DeliverHint { key: key(), object: object(b"{}") }),
-        Request::Ring(RingRequest::GetRing(GetRing)),
         Request::Ring(RingRequest::TakeOver(TakeOver {
             ring: RingNumber::FIRST,
             folder: NodeId(0xaa),
@@ -285,7 +304,6 @@ fn each_request_has_a_known_encoding() {
     0000000000000009000000000000abcd02 | 0e01020162016b010100000000000000aa0201000100000000000000aa02010701027b7d
     0000000000000009000000000000abcd02 | 0e0202000000000000001d00000000000000aa02010162016b010100000000000000aa0201000100000000000000aa02010701027b7d
     0000000000000009000000000000abcd02 | 080162016b010100000000000000aa0201000100000000000000aa02010701027b7d
-    0000000000000009000000000000abcd02 | 0d00
     0000000000000009000000000000abcd02 | 0d0201aa01070101ac020209
     0000000000000009000000000000abcd02 | 0d030701ac02
     0000000000000009000000000000abcd02 | 0d0407ac02
@@ -294,20 +312,29 @@ fn each_request_has_a_known_encoding() {
 }
 
 #[test]
-fn request_for_a_report_is_a_ping_to_earlier_versions() {
-    let now = Instant::from_nanos(5);
-    let head = GetReport::head(now + Duration::from_millis(2));
-    let mut frame = Vec::new();
-    let remaining = head.deadline.since(now);
-    let ids = (head.request_id, 300);
-    encode_request(9, ids, remaining, &GetReport, PAYLOAD_BYTES_MAX, &mut frame).unwrap();
-    let payload = &frame[HEADER_BYTES..];
-    assert_eq!(decode_request(payload, now), Ok(((9, 300), head, Request::GetReport(GetReport))));
-    // What an earlier version reads after the head: a ping and a fence.
-    let mut rest = Decoder::new(&payload[17..]);
-    assert_eq!(Request::decode(&mut rest), Ok(Request::Ping(Ping)));
-    assert_eq!((rest.varint("fence"), rest.finish()), (Ok(300), Ok(())));
-    assert_eq!(GetReport::reply(Reply::Pong), Some(None));
+fn a_ping_stands_for_a_report_or_for_watermarks_as_in_the_last_release() {
+    let of_ping = |request_id: u64| {
+        let mut frame = Vec::new();
+        let remaining = Duration::from_millis(2);
+        encode_request(9, (request_id, 0), remaining, &Ping, PAYLOAD_BYTES_MAX, &mut frame)
+            .unwrap();
+        decode_request(&frame[HEADER_BYTES..], Instant::from_nanos(5)).unwrap().2
+    };
+    let marks = report::GetWatermarks { partitions: 0x0400..0x0403 };
+    assert_eq!(marks.ping_id(), Some(u64::from_be_bytes(*b"mark\x04\x00\x00\x03")));
+    assert_eq!(GetReport.ping_id(), Some(u64::from_be_bytes(*b"report 1")));
+    assert_eq!(of_ping(marks.ping_id().unwrap()), arrived(&marks));
+    assert_eq!(of_ping(GetReport.ping_id().unwrap()), arrived(&GetReport));
+    assert_eq!(of_ping(0), Request::Ping(Ping));
+}
+
+#[test]
+fn watermarks_cross_the_wire() {
+    let watermark = starling_domain::tombstones::watermark::Watermark::unknown(7);
+    let unverified = vec![Token(1)..=Token(2)];
+    let marks = vec![report::PartitionMark { partition: 300, watermark, unverified }];
+    assert_eq!(replied::<report::GetWatermarks>(Reply::Watermarks(marks.clone())), Some(marks));
+    assert_eq!(replied::<report::GetWatermarks>(Reply::Pong), None);
 }
 
 #[test]
@@ -318,7 +345,8 @@ fn each_reply_has_a_known_encoding() {
         let (number, body) = frame[HEADER_BYTES..].split_at(8);
         assert_eq!(number, 9u64.to_be_bytes());
         lines.push(hex(body));
-        assert_eq!(decode_reply(&frame[HEADER_BYTES..]), Ok((9, reply)));
+        let (number, received) = decode_reply(&frame[HEADER_BYTES..]).unwrap();
+        assert_eq!((number, received.map(as_sent)), (9, reply));
     }
     // Tag, then: nothing; object; context, newest stamp, siblings, required, received, hinted;
     // refusal.
@@ -407,7 +435,7 @@ fn assert_one_encoding(payload: &[u8]) {
     }
     if let Ok((number, reply)) = decode_reply(payload) {
         let mut again = Vec::new();
-        encode_reply(number, &reply, PAYLOAD_BYTES_MAX, &mut again);
+        encode_reply(number, &reply.map(as_sent), PAYLOAD_BYTES_MAX, &mut again);
         assert_eq!(&again[HEADER_BYTES..], payload);
     }
 }

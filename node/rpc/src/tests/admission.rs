@@ -14,7 +14,10 @@ fn unknown_callers_are_refused_with_a_reason() {
             ("test", "n1", "n2", 7),
         ];
         for (cluster, name, to, policies) in callers {
-            let local = LocalInfo::new(cluster, name, NodeId(1), 1).with_policies(policies);
+            let terms = Arc::new(crate::terms::PolicyTerms::new(policies));
+            let local = LocalInfo::new(cluster, name, NodeId(1), 1)
+                .with_policies(policies)
+                .with_terms(terms);
             let peers = vec![(to.to_owned(), n2.addr.clone())];
             let peers = Peers::start(&local, peers, quick());
             let peer = peers.get(to).unwrap();
@@ -27,10 +30,44 @@ fn unknown_callers_are_refused_with_a_reason() {
         it belongs to cluster "test": check the addresses and cluster names
         it is member "n2": check the members' addresses
         it knows no member of this name: add it to its configuration
-        its conflict rules differ: set `limits.vector_*` alike, and with an earlier release `buckets` too
+        its conflict rules differ: set `limits.vector_*` alike
         "#);
         assert!(n2.server.counters().refused >= 4);
         assert_eq!(n2.server.counters().accepted, 0);
+    });
+}
+
+#[test]
+fn a_peer_from_before_the_last_release_is_refused_with_the_release_to_go_through() {
+    use starling_domain::formats::FormatLevel;
+
+    run(async {
+        let before = FormatLevel(FormatLevel::OLDEST.0 - 1);
+        for (level, is_taken) in
+            [(FormatLevel(0), false), (before, false), (FormatLevel::OLDEST, true)]
+        {
+            // It calls.
+            let n2 = server(quick(), absent).await;
+            let old = local("n1").with_process(level.nonce(7));
+            let peers = Peers::start(&old, vec![("n2".to_owned(), n2.addr.clone())], quick());
+            let peer = peers.get("n2").unwrap();
+            until("a handshake", || peer.is_usable() || peer.status().last_error.is_some()).await;
+            assert_eq!(peer.is_usable(), is_taken, "{level:?}");
+
+            // It is called.
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let addr = listener.local_addr().unwrap().to_string();
+            let old = local("n2").with_process(level.nonce(7));
+            let handler = Arc::new(Scripted { answer: Box::new(absent) });
+            let server = Server::new(&old, handler, quick());
+            let serving =
+                task::spawn(async move { server.serve(listener, std::future::pending()).await });
+            let (_peers, peer) = caller(&addr, quick());
+            until("a handshake", || peer.is_usable() || peer.status().last_error.is_some()).await;
+            let error = peer.status().last_error.unwrap_or_default();
+            assert_eq!(error.contains("upgrade the whole cluster to 0.1.2"), !is_taken, "{error}");
+            serving.abort();
+        }
     });
 }
 

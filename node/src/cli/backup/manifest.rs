@@ -176,8 +176,7 @@ impl Manifest {
     }
 
     /// Adds what one node has said. Another one may have known a newer bucket.
-    pub(super) fn add_policies(&mut self, policies: Option<Vec<Policy>>) {
-        let Some(mut policies) = policies else { return };
+    pub(super) fn add_policies(&mut self, mut policies: Vec<Policy>) {
         policies.extend(self.policies.take().into_iter().flatten());
         policies.sort_by(|one, other| one.bucket.cmp(&other.bucket));
         policies.dedup_by(|older, newer| older.bucket == newer.bucket);
@@ -227,7 +226,7 @@ mod tests {
         let mut manifest = Manifest::new(cluster, "quorum".to_owned());
         let file = DataFile { name: file_name.to_owned(), keys: 1, bytes: 9, sha256: "a".into() };
         manifest.etag_floor = 7;
-        manifest.add_policies(Some(vec![Policy { bucket: "b".into(), conflicts: "lww".into() }]));
+        manifest.add_policies(vec![Policy { bucket: "b".into(), conflicts: "lww".into() }]);
         manifest.add(0, file, Some("page".to_owned()));
         manifest.text().unwrap()
     }

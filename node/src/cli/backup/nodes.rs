@@ -6,19 +6,16 @@ use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use hyper::Method;
-use hyper::header::HeaderName;
 use serde::Deserialize;
-use starling_api::data::Problem;
 
 use super::lock;
 use crate::cli::export::{PATIENCE, PAUSE};
-use crate::cli::node_url::{NodeUrl, ask, ask_for, failure};
+use crate::cli::node_url::{NodeUrl, ask, failure};
 use crate::cli::{Exit, Failure, block_on};
-use crate::client::{Request, Response, kv_target};
-use crate::domain::key::{Key, Printable};
+use crate::client::{Request, Response};
+use crate::domain::key::Printable;
 use crate::domain::quorum::Level;
-use crate::http::export::{ClusterIdentity, RANGES, UPGRADE_NEEDED};
+use crate::http::export::{ClusterIdentity, RANGES};
 
 /// Time for one response. A node responds sooner, unless it is paused.
 const TIMEOUT: Duration = Duration::from_secs(61);
@@ -79,16 +76,6 @@ enum Failed {
     Transient(Failure),
     /// The operator has to act.
     Lasting(Failure),
-    /// Its release lacks the route.
-    NoRoute,
-}
-
-/// Whether a command can do without a route that some nodes lack.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Route {
-    /// No: it waits for the other nodes.
-    Needed,
-    Optional,
 }
 
 impl<'a> Nodes<'a> {
@@ -132,59 +119,14 @@ impl<'a> Nodes<'a> {
 
     /// Sends `request` to one node after the other, and returns the first successful body.
     pub(in crate::cli) fn send(&self, request: &Request) -> Result<Bytes, Failure> {
-        self.each(Route::Needed, |node| self.send_to(node, request))?.ok_or_else(|| self.too_old())
-    }
-
-    /// The failure of a backup or restore whose nodes lack its route.
-    fn too_old(&self) -> Failure {
-        let nodes: Vec<String> = self.options.node.iter().map(NodeUrl::to_string).collect();
-        Failure::unavailable(format!(
-            "{} runs a release without backup and restore: upgrade it, or use the commands \
-             snapshot, export and import",
-            nodes.join(", ")
-        ))
-    }
-
-    /// Like [`send`](Self::send). `None`: the nodes that respond run a release without this route.
-    pub(in crate::cli) fn send_if_known(
-        &self,
-        request: &Request,
-    ) -> Result<Option<Bytes>, Failure> {
-        self.each(Route::Optional, |node| self.send_to(node, request))
-    }
-
-    /// The policy that a read of `key` names. `None`: it keeps siblings, or the release names none.
-    pub(in crate::cli) fn policy_of(&self, key: &Key) -> Result<Option<String>, Failure> {
-        let request =
-            Request::new(Method::HEAD, kv_target(key.bucket(), key.name(), &[("r", "one")]));
-        let name = HeaderName::from_static("conflict-policy");
-        let policy = self.each(Route::Needed, |node| {
-            match block_on(ask_for(node, request.clone(), name.clone(), TIMEOUT))
-                .map_err(by_exit)?
-            {
-                (Response { status: 200 | 300 | 404, .. }, policy) | (_, policy @ Some(_)) => {
-                    Ok(policy)
-                }
-                (response, None) => Err(by_exit(failure(&format!("cannot read {key}"), &response))),
-            }
-        });
-        Ok(policy?.flatten())
-    }
-
-    /// Runs `attempt` at one node after the other, until it succeeds.
-    fn each<T>(
-        &self,
-        route: Route,
-        attempt: impl Fn(&NodeUrl) -> Result<T, Failed>,
-    ) -> Result<Option<T>, Failure> {
         let since = Instant::now();
         loop {
             let mut lasting = None;
-            let (mut may_recover, mut lacks_route) = (false, false);
+            let mut may_recover = false;
             let mut messages = Vec::new();
             for at in self.order() {
-                match attempt(&self.options.node[at]) {
-                    Ok(result) => return Ok(Some(result)),
+                match self.send_to(&self.options.node[at], request) {
+                    Ok(body) => return Ok(body),
                     Err(Failed::Transient(failure)) => {
                         may_recover = true;
                         messages.push(failure.message);
@@ -193,17 +135,12 @@ impl<'a> Nodes<'a> {
                         lasting = Some(failure.exit);
                         messages.push(failure.message);
                     }
-                    Err(Failed::NoRoute) => {
-                        lacks_route = true;
-                        continue;
-                    }
                 }
                 lock(&self.failed_at)[at] = Some(Instant::now());
             }
             let message = messages.join("\n");
             match lasting.filter(|_| !may_recover) {
                 Some(exit) => return Err(Failure { exit, message }),
-                None if lacks_route && !(may_recover && route == Route::Needed) => return Ok(None),
                 None => self.pause(since, Failure::unavailable(message))?,
             }
         }
@@ -238,13 +175,7 @@ impl<'a> Nodes<'a> {
             }
             Err(failure) => return Err(by_exit(failure)),
         };
-        let problem: Problem = serde_json::from_slice(&response.body).unwrap_or_default();
-        let failure = failure(&format!("request to {node} failed"), &response);
-        Err(match &*problem.kind {
-            "no-such-route" => Failed::NoRoute,
-            UPGRADE_NEEDED => Failed::Lasting(failure),
-            _ => by_exit(failure),
-        })
+        Err(by_exit(failure(&format!("request to {node} failed"), &response)))
     }
 }
 

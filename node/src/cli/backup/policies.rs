@@ -30,11 +30,10 @@ struct One {
     conflicts: String,
 }
 
-/// Returns the explicit policies of the buckets that the token may read, by name. `None`: the nodes
-/// run a release that does not list them.
-pub(in crate::cli) fn fetch(nodes: &Nodes<'_>) -> Result<Option<Vec<Policy>>, Failure> {
-    let Some(body) = nodes.send_if_known(&Request::get("/v1/policies"))? else { return Ok(None) };
+/// Returns the explicit policies of the buckets that the token may read, by name.
+pub(in crate::cli) fn fetch(nodes: &Nodes<'_>) -> Result<Vec<Policy>, Failure> {
+    let body = nodes.send(&Request::get("/v1/policies"))?;
     let All { buckets } = nodes::parse(&body)?;
     let policy = |(bucket, One { conflicts })| Policy { bucket, conflicts };
-    Ok(Some(buckets.into_iter().map(policy).collect()))
+    Ok(buckets.into_iter().map(policy).collect())
 }

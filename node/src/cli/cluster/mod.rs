@@ -386,7 +386,7 @@ struct Refused {
     #[serde(rename = "type")]
     kind: String,
     reasons: Vec<String>,
-    /// One for each reason. An earlier release sends none.
+    /// One for each reason.
     codes: Vec<String>,
 }
 

@@ -243,8 +243,7 @@ impl<'a> Lease<'a> {
         (response.status == 200).then(|| etag.ok_or_else(|| self.has_no_etag())).transpose()
     }
 
-    /// Reads the key. With `poll`, it waits so long for its turn. An earlier release waits for
-    /// another ETag than that.
+    /// Reads the key. With `poll`, it waits so long for its turn.
     async fn read(&self, poll: Option<(u64, Duration)>) -> Result<Known, Failure> {
         let condition = poll.map(|(etag, _)| (IF_NONE_MATCH, Some(etag)));
         let (response, etag) = self.send(Method::GET, condition, poll.map(|poll| poll.1)).await?;

@@ -17,7 +17,7 @@ use crate::cli::backup::policies::{self, DEFAULT, Policy};
 use crate::cli::list::Page;
 use crate::cli::{Exit, Failure, note, print};
 use crate::client::{Request, bucket_target};
-use crate::domain::key::{Key, Printable};
+use crate::domain::key::Printable;
 
 /// Checks the cluster's policies against those of the backup, `saved`, and creates the missing ones
 /// unless the command writes nothing. Returns how many were missing.
@@ -28,9 +28,7 @@ pub(super) fn restore(
 ) -> Result<usize, Failure> {
     let wanted: Vec<&Policy> =
         saved.iter().filter(|one| args.selects_bucket(&one.bucket)).collect();
-    let Some(present) = policies::fetch(nodes)? else {
-        return check_configured(args, nodes, &wanted).map(|()| 0);
-    };
+    let present = policies::fetch(nodes)?;
     let mut present: BTreeMap<String, String> =
         present.into_iter().map(|one| (one.bucket, one.conflicts)).collect();
     let (mut missing, mut conflicts) = (Vec::new(), Vec::new());
@@ -64,21 +62,6 @@ pub(super) fn restore(
         }
     }
     Ok(missing.len())
-}
-
-/// Checks the policies of a cluster whose release takes them only from its configs.
-fn check_configured(args: &Args, nodes: &Nodes<'_>, wanted: &[&Policy]) -> Result<(), Failure> {
-    let mut conflicts = Vec::new();
-    for Policy { bucket, conflicts: theirs } in wanted {
-        let name = args.prefix.as_deref().filter(|prefix| !prefix.is_empty()).unwrap_or("any");
-        let key = Key::new(bucket, name).map_err(|error| Failure::usage(error.to_string()))?;
-        let ours = nodes.policy_of(&key)?.unwrap_or_else(|| DEFAULT.to_owned());
-        if ours != *theirs {
-            let advice = ", which runs an earlier release: set it under buckets in all configs";
-            conflicts.push(conflict(bucket, theirs, &ours, advice));
-        }
-    }
-    refuse(&conflicts)
 }
 
 fn create(nodes: &Nodes<'_>, bucket: &str, conflicts: &str) -> Result<(), Failure> {

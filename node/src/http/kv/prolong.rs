@@ -3,9 +3,6 @@
 //! The node reads the value and [renews](crate::domain::object::renewal) it. A write that replaces
 //! the value wins over the renewal, whichever comes first.
 //!
-//! While a member runs a release that cannot read renewals, the node writes the value again, as
-//! that release does. Such a write is concurrent with one that has not seen it.
-//!
 //! `Causal-Context` says which value the client means: one that it has read. With `*`, or without a
 //! context, it means whatever is there.
 
@@ -25,7 +22,6 @@ use super::{
 use super::{acked, refused, register, token_of, unsupported, write};
 use crate::domain::causality::CausalContext;
 use crate::domain::event;
-use crate::domain::formats::{FormatLevel, Support};
 use crate::domain::key::Key;
 use crate::domain::object::lifetime::{self, NoSuchValue};
 use crate::domain::object::renewal::Renewal;
@@ -99,7 +95,7 @@ pub(in crate::http) async fn renew(
         }
         .note();
     }
-    if !may_renew(app, head, &object).await? || mutant("keep-alive-is-a-write") {
+    if mutant("keep-alive-is-a-write") {
         let change = Change {
             replaces: Replaces::Seen(Seen::of(app, key, &object)),
             content: Content::Value(value.clone()),
@@ -133,22 +129,6 @@ async fn read_current(
     let Some(seen) = seen.filter(is_ahead) else { return Ok(object) };
     let after = After { seen: seen.clone(), news: Some(object) };
     Ok(read_before_write(app, head, key, sloppy, Some(&after)).await?.unwrap_or_default())
-}
-
-/// True if all members can read renewals, or `object` has one already.
-///
-/// # Errors
-/// 503: the release of a member is unknown, so neither a renewal nor a write is safe.
-async fn may_renew(app: &App, head: RequestHead, object: &Object) -> Result<bool, Problem> {
-    if object.is_renewed() {
-        return Ok(true);
-    }
-    match app.gossip.support(FormatLevel::RENEWALS, app.coordinator.cluster(), head.deadline).await
-    {
-        Support::All => Ok(true),
-        Support::Partial => Ok(false),
-        Support::Unknown(member) => Err(Problem::release_unknown(&member)),
-    }
 }
 
 fn not_prolonged(why: NoSuchValue, key: &Key, token: String) -> Problem {

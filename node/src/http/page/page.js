@@ -69,7 +69,6 @@ function stateOf(node) {
     const isKnown = !["up", "suspect"].includes(node.health);
     return (isKnown ? node.health : "no response") + since;
   }
-  if (node.answers !== "report") return "up, of an earlier version";
   return node.health + since + (node.holds_data ? "" : ", holds no data");
 }
 

@@ -177,7 +177,7 @@ fn equal_leaf_confirms_a_read_without_the_disk_unless_the_copy_does_not_count() 
         let digest = engine.get(&key).await.unwrap().map(|object| object.digest());
         let (leaf, before) = (replica.leaf_hash(key.token()), blocks());
         assert_eq!((fetch(0, leaf).await, blocks()), (Ok(Fetched::Same), before));
-        // As an earlier release asks.
+        // The digest of the object serves too, but it must be read.
         assert_eq!(fetch(0, digest).await, Ok(Fetched::Same));
         assert!(blocks() > before);
         assert!(matches!(fetch(1, leaf).await, Err(Refusal::NotHolder { .. })));

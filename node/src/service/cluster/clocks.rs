@@ -143,11 +143,10 @@ impl View {
         nodes.into_iter().filter_map(|node| Some((node, self.peer(node)?)))
     }
 
-    /// Their recent readings. A release that tells no clock is taken to agree with this node.
+    /// Their recent readings.
     fn heard(&self, key: &Key, now: LocalTime) -> impl Iterator<Item = Reading> {
         self.witnesses(key).filter_map(move |(_, peer)| {
-            let recent = peer.clock().filter(|reading| reading.roughly_at(now).is_some());
-            recent.or_else(|| peer.withholds_clock().then(|| Reading::own(now)))
+            peer.clock().filter(|reading| reading.roughly_at(now).is_some())
         })
     }
 }

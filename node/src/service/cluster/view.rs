@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex};
 use super::Connect;
 use super::key_windows::KeyWindows;
 use crate::config::REPLICAS_MAX;
-use crate::domain::formats::FormatLevel;
 use crate::domain::key::Key;
 use crate::domain::membership::Health;
 use crate::domain::ring::{DatacenterId, Home, Member, NodeIndex, PartitionId, ReplicaId, Ring};
@@ -274,11 +273,6 @@ impl View {
     /// The windows of keys on the connection to a member.
     pub(in crate::service) fn key_windows(&self, node: NodeIndex) -> &KeyWindows {
         &self.links[usize::from(node.0)].windows
-    }
-
-    /// True if `node` runs a release that knows no [extensions](crate::rpc::message::extension).
-    pub(in crate::service) fn lacks_extensions(&self, node: NodeIndex) -> bool {
-        self.peer(node).and_then(Peer::level).is_some_and(|level| level < FormatLevel::EXTENSIONS)
     }
 
     /// Name of a member.

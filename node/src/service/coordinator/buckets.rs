@@ -16,7 +16,6 @@ use crate::domain::key::{Key, Token};
 use crate::domain::listing::bucket::{BucketListing, Cursor, MergedPage};
 use crate::domain::quorum::{Level, ReadAnswer};
 use crate::domain::refusal::Refusal;
-use crate::domain::ring::NodeIndex;
 use crate::rpc::message::RequestHead;
 use crate::runtime::{mutant, time};
 
@@ -68,15 +67,6 @@ impl Coordinator {
     ) -> Result<MergedPage, Refusal> {
         self.metrics.listings.increment();
         let policy = self.replica.policies().enter(bucket)?;
-        let view = self.cluster.view();
-        let is_earlier =
-            |node: &NodeIndex| view.peer(*node).is_some_and(|p| p.is_usable() && !p.can_watch());
-        if let Some(node) = view.owners().into_iter().find(is_earlier) {
-            // It would close the connection.
-            let node = view.name(node);
-            tracing::warn!(node, "its version cannot list whole buckets: upgrade it first");
-            return Err(self.unmet(head.deadline, 1, 0, 0));
-        }
         self.confirm_ring(head, None, level).await?;
         let stop_at = time::now() + PAGE_TIME;
         let next = from.clone().skip_to(prefix);

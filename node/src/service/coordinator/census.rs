@@ -17,9 +17,8 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::buckets::WINDOW_MAX;
 use super::complete::Counted;
-use super::{Coordinator, Registers, ScanError};
+use super::{Coordinator, Registers};
 use crate::domain::access::rights::{Right, Rights};
-use crate::domain::formats::FormatLevel;
 use crate::domain::key::{Key, Token};
 use crate::domain::knob;
 use crate::domain::listing::bucket::{BucketListing, Cursor};
@@ -28,7 +27,7 @@ use crate::domain::quorum::{Level, ReadAnswer};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{NodeIndex, PartitionId};
 use crate::rpc::message::RequestHead;
-use crate::rpc::message::extension::GetCensus;
+use crate::rpc::message::census::GetCensus;
 use crate::runtime::mutant;
 use crate::runtime::time::{self, Instant};
 
@@ -90,15 +89,9 @@ impl Coordinator {
         head: RequestHead,
         scope: &Scope<'_>,
         level: Level,
-    ) -> Result<BTreeMap<String, Totals>, ScanError> {
+    ) -> Result<BTreeMap<String, Totals>, Refusal> {
         let view = self.cluster.view();
-        for node in view.owners() {
-            let known = view.peer(node).filter(|peer| peer.is_usable()).and_then(|p| p.level());
-            if known.is_some_and(|known| known < FormatLevel::EXTENSIONS) {
-                return Err(ScanError::EarlierRelease(view.name(node).to_owned()));
-            }
-        }
-        self.confirm_ring(head, None, level).await.map_err(ScanError::Refused)?;
+        self.confirm_ring(head, None, level).await?;
         let hurry_at = time::now() + head.deadline.since(time::now()) / 2;
         let (found, listings) = (Mutex::default(), Semaphore::new(WINDOW_MAX));
         let mut registers = self.linearizable_buckets();
@@ -116,7 +109,7 @@ impl Coordinator {
 }
 
 impl Count<'_> {
-    async fn partition(&self, range: (Token, Token)) -> Result<(), ScanError> {
+    async fn partition(&self, range: (Token, Token)) -> Result<(), Refusal> {
         let (estimates, uncounted) = join(self.objects(range), self.registers(range)).await;
         let estimates = estimates?;
         for bucket in uncounted {
@@ -127,15 +120,15 @@ impl Count<'_> {
     }
 
     /// Counts the buckets of a partition that are not linearizable, and estimates the others.
-    async fn objects(&self, (first, last): (Token, Token)) -> Result<Estimates, ScanError> {
+    async fn objects(&self, (first, last): (Token, Token)) -> Result<Estimates, Refusal> {
         let Self { coordinator, head, level, scope, .. } = *self;
         let request = |replica| GetCensus { replica, token: last };
         let ask = || {
             coordinator
                 .pages(head, last, (level, Counted::Verified), request, |_, census| Some(census))
         };
-        let place = self.place_for_call(head).await.map_err(ScanError::Refused)?;
-        let censuses = coordinator.repeat_if_resized(ask).await.map_err(ScanError::Refused)?;
+        let place = self.place_for_call(head).await?;
+        let censuses = coordinator.repeat_if_resized(ask).await?;
         drop(place);
         let Some(buckets) = by_bucket(&censuses) else {
             let _place = self.listings.acquire().await;
@@ -214,7 +207,7 @@ impl Count<'_> {
         bucket: &str,
         (first, last): (Token, Token),
         (head, level): (RequestHead, Level),
-    ) -> Result<Totals, ScanError> {
+    ) -> Result<Totals, Refusal> {
         let (mut next, mut totals) = (Some(Cursor::before(first)), Totals::default());
         while let Some(from) = next {
             let listing = BucketListing {
@@ -226,9 +219,9 @@ impl Count<'_> {
             };
             let page =
                 self.coordinator.list_partition(head, &listing, (level, Counted::Verified)).await;
-            let mut page = page.map_err(ScanError::Refused)?;
+            let mut page = page?;
             let cut = self.coordinator.confirm_registers(head, &mut page.entries).await;
-            let cut = cut.map_err(ScanError::Refused)?;
+            let cut = cut?;
             for (_, bytes) in self.visible(&page.entries, head)? {
                 (totals.keys, totals.bytes) = (totals.keys + 1, totals.bytes + bytes);
             }
@@ -238,7 +231,7 @@ impl Count<'_> {
     }
 
     /// Like [`objects`](Self::objects), by listing all buckets of a partition.
-    async fn scan(&self, first: Token, last: Token) -> Result<Estimates, ScanError> {
+    async fn scan(&self, first: Token, last: Token) -> Result<Estimates, Refusal> {
         let mut estimates = Estimates::new();
         let mut next = Some(Cursor::before(first));
         while let Some(from) = next {
@@ -263,9 +256,9 @@ impl Count<'_> {
         &self,
         entries: &'k [(Key, ReadAnswer)],
         head: RequestHead,
-    ) -> Result<Vec<(&'k Key, u64)>, ScanError> {
+    ) -> Result<Vec<(&'k Key, u64)>, Refusal> {
         if time::now() >= head.deadline {
-            return Err(ScanError::Refused(self.coordinator.unmet(head.deadline, 1, 0, 0)));
+            return Err(self.coordinator.unmet(head.deadline, 1, 0, 0));
         }
         let (cluster, scope) = (&self.coordinator.cluster, self.scope);
         let counted = entries.iter().filter_map(|(key, answer)| {

@@ -71,7 +71,7 @@ impl Coordinator {
         };
         match calls::call(peer, head, &GetStanding { replicas: Vec::new() }).await {
             Ok(standings) => !standings.incomplete.contains(&partition.0),
-            Err(_) => view.lacks_extensions(node),
+            Err(_) => false,
         }
     }
 }

@@ -15,7 +15,6 @@ use std::time::Duration;
 use futures_util::StreamExt;
 
 use super::Coordinator;
-use crate::domain::formats::FormatLevel;
 use crate::domain::key::Key;
 use crate::domain::quorum::Slots;
 use crate::domain::refusal::Refusal;
@@ -35,36 +34,27 @@ pub(super) const LEASE: Duration = Duration::from_secs(2);
 /// The same by another node's clock. Both may be a tenth off.
 const LEASE_OVER: Duration = Duration::from_millis(2_500);
 
-/// What a node did with the request to raise its floor.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Raise {
-    Durable,
-    /// Its release does not know the request.
-    Unknown,
-    Failed,
-}
-
 impl Coordinator {
-    /// Makes all ETags from now on higher than `floor`. False: too many nodes run a release that
-    /// cannot do that.
+    /// Makes all ETags from now on higher than `floor`.
     ///
     /// # Errors
     /// [`Refusal::QuorumUnmet`]; the call can be repeated.
-    pub(crate) async fn raise_etags(&self, head: RequestHead, floor: u64) -> Result<bool, Refusal> {
+    pub(crate) async fn raise_etags(&self, head: RequestHead, floor: u64) -> Result<(), Refusal> {
         let view = self.cluster.view();
         if mutant("import-forgets-etags") {
-            return Ok(true);
+            return Ok(());
         }
         let nodes = view.owners().into_iter().filter(|node| !view.is_down(*node));
         let mut asked =
             calls::fan_out(nodes.map(|node| self.raise_at(&view, node, head, floor)).collect());
-        let (mut raised, mut responded) = (BTreeSet::new(), BTreeSet::new());
+        let mut raised = BTreeSet::new();
         let mut slow_at = time::now() + self.timeouts.slow_ack;
         loop {
             match time::timeout_at(slow_at, asked.next()).await {
-                Ok(Some((node, raise))) => {
-                    raised.extend((raise == Raise::Durable).then_some(node));
-                    responded.extend((raise != Raise::Failed).then_some(node));
+                Ok(Some((node, is_raised))) => {
+                    if is_raised {
+                        raised.insert(node);
+                    }
                 }
                 Ok(None) => break,
                 Err(time::Elapsed) if are_majorities(&view, &raised) => break,
@@ -73,40 +63,31 @@ impl Coordinator {
         }
         // A replica may have moved to a node that was not asked.
         let is_same_ring = self.cluster.view().ring().number() == view.ring().number();
-        if !is_same_ring || !are_majorities(&view, &responded) {
+        if !is_same_ring || !are_majorities(&view, &raised) {
             return Err(self.no_majority());
-        }
-        if !are_majorities(&view, &raised) {
-            return Ok(false);
         }
         if raised.len() < view.owners().len() && !mutant("import-waits-for-no-lease") {
             time::sleep_until(self.proposing.in_force_since(floor) + LEASE_OVER).await;
         }
-        Ok(true)
+        Ok(())
     }
 
+    /// Returns `node`, and whether it has durably raised its floor.
     async fn raise_at(
         &self,
         view: &View,
         node: NodeIndex,
         head: RequestHead,
         floor: u64,
-    ) -> (NodeIndex, Raise) {
-        let raise = match view.peer(node) {
-            Some(peer) => match calls::call(peer, head, &RaiseFloor(floor)).await {
-                Ok(()) if self.has_no_newer_ring(view, node, head).await => Raise::Durable,
-                Ok(()) => Raise::Failed,
-                Err(_) if peer.level().is_some_and(|level| level < FormatLevel::CATALOG) => {
-                    Raise::Unknown
-                }
-                Err(_) => Raise::Failed,
-            },
-            None => match time::timeout_at(head.deadline, self.replica.raise_floor(floor)).await {
-                Ok(Ok(())) => Raise::Durable,
-                Ok(Err(_)) | Err(time::Elapsed) => Raise::Failed,
-            },
+    ) -> (NodeIndex, bool) {
+        let is_raised = if let Some(peer) = view.peer(node) {
+            calls::call(peer, head, &RaiseFloor(floor)).await.is_ok()
+                && self.has_no_newer_ring(view, node, head).await
+        } else {
+            let raised = time::timeout_at(head.deadline, self.replica.raise_floor(floor)).await;
+            matches!(raised, Ok(Ok(())))
         };
-        (node, raise)
+        (node, is_raised)
     }
 
     /// True if `node` confirms that it has no newer ring than `view`. Under a newer one, it may

@@ -7,7 +7,6 @@
 //! handed over. A home replica whose copy is unverified does not count. Stale replicas are repaired
 //! afterwards, for [`REPAIRS_MAX`] keys of a page at the most: anti-entropy repairs the others.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::stream::FuturesUnordered;
@@ -31,17 +30,6 @@ const REPAIRS_MAX: usize = 64;
 
 /// Keys of a page of all buckets. It bounds the memory of a page of very small values.
 const SCAN_ENTRIES: u32 = 4_096;
-
-/// Why there is no page of all buckets.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ScanError {
-    /// Too few replicas responded: retry.
-    #[error(transparent)]
-    Refused(Refusal),
-    /// Too few replicas are left without this node: upgrade it.
-    #[error("node {0} runs a release that cannot list all buckets: upgrade it first")]
-    EarlierRelease(String),
-}
 
 /// What a page of all buckets must hold of the linearizable ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,7 +125,7 @@ impl Coordinator {
         end: Token,
         bytes: usize,
         (level, registers): (Level, Registers),
-    ) -> Result<Scanned, ScanError> {
+    ) -> Result<Scanned, Refusal> {
         self.metrics.listings.increment();
         let view = self.cluster.view();
         let last = view.ring().token_range(view.ring().partition_of(from.token)).1.min(end);
@@ -169,18 +157,9 @@ impl Coordinator {
             }
         };
         let levels = [level, if needs_voters { Level::Global } else { level }];
-        let earlier = OnceLock::new();
-        let accept = |node, page: BucketPage| {
-            let page = page.unmark();
-            if page.is_none() {
-                earlier.get_or_init(|| self.cluster.view().name(node).to_owned());
-            }
-            page
-        };
-        let pages = self.repeat_if_resized(|| self.gather(head, last, &levels, ask, accept)).await;
-        let pages = pages.map_err(|refusal| {
-            earlier.into_inner().map_or(ScanError::Refused(refusal), ScanError::EarlierRelease)
-        })?;
+        let accept = |_, page: BucketPage| page.unmark();
+        let pages =
+            self.repeat_if_resized(|| self.gather(head, last, &levels, ask, accept)).await?;
         let MergedPage { entries, next } =
             listing.merge_by(|key| self.replica.policy(key.bucket()), &pages);
         self.repair_some(head, &entries);

@@ -84,7 +84,7 @@ pub use after::After;
 pub(crate) use census::{Scope, Totals};
 pub(crate) use complete::Counted;
 pub use inspect::Copy;
-pub(crate) use list::{Registers, ScanError, Scanned};
+pub(crate) use list::{Registers, Scanned};
 pub use write::Wanted;
 
 /// How long a coordinator waits.

@@ -30,7 +30,7 @@ use crate::domain::register::command::{Action, Command, Outcome, has_expired};
 use crate::domain::register::tally::majorities;
 use crate::domain::ring::NodeIndex;
 use crate::rpc::message::RequestHead;
-use crate::rpc::message::register::{Moment, Propose, SenderClock};
+use crate::rpc::message::register::{Moment, Propose};
 use crate::runtime::time::{self, Instant};
 use crate::runtime::{mutant, rare};
 use crate::service::cluster::Electorate;
@@ -149,8 +149,7 @@ impl Coordinator {
             }
         }
         let ttl_ms = ttl.map(|ttl| ttl.as_millis() as u64);
-        let clock = Some(SenderClock { ttl_ms });
-        Box::pin(self.route(head, &Propose { key: key.clone(), command, clock }, give_up_at)).await
+        Box::pin(self.route(head, &Propose { key: key.clone(), command, ttl_ms }, give_up_at)).await
     }
 
     /// The time at the replicas of the register `key`; `None`: too few of their clocks are known.

@@ -2,7 +2,7 @@
 //! replicates.
 //!
 //! Any node coordinates this itself, since the new dots belong to an actor that is used once.
-//! Replicas see an ordinary copy of a write, so they may run an earlier release. Only home replicas
+//! Replicas see an ordinary copy of a write. Only home replicas
 //! count, in the read and in the write. A register is created under the condition that it has no
 //! value.
 

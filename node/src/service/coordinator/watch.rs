@@ -33,8 +33,7 @@ const ASK_EVERY: Duration = Duration::from_secs(10);
 const ANSWER_LATE: Duration = Duration::from_secs(1);
 /// Pause after no replica could be watched.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Time between two looks at a replica that cannot be watched: its node has an older version, or
-/// watches too many keys.
+/// Time between two looks at a replica that cannot be watched: its node watches too many keys.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 impl Coordinator {
@@ -131,13 +130,12 @@ async fn watch_peer(
     head: RequestHead,
     watch: &Watch,
 ) -> Result<Option<Arc<Object>>, CallError> {
-    if peer.can_watch() {
-        match peer.call(head, watch).await {
-            Err(CallError::Refused(Refusal::Overloaded { .. })) => {}
-            answer => return answer,
+    match peer.call(head, watch).await {
+        Err(CallError::Refused(Refusal::Overloaded { .. })) => {
+            look_for_news(peer, head, watch).await
         }
+        answer => answer,
     }
-    look_for_news(peer, head, watch).await
 }
 
 /// Looks once for news at a peer that does not watch, and waits if there is nothing new.

@@ -132,7 +132,8 @@ impl Gossip {
         let owners = view.as_deref().map(owners).unwrap_or_default();
         let machine = &self.inner.lock().machine;
         let stranger = machine.doubt(&owners, time::now())?;
-        let (own, theirs) = (machine.cluster_id()?, stranger.configured.or(stranger.id)?);
+        let own = machine.cluster_id()?;
+        let theirs = stranger.configured.unwrap_or(stranger.id);
         let start = self.inner.start_command.get();
         let start = start.map_or("starling serve --config FILE", String::as_str);
         Some(Doubt {
@@ -153,10 +154,12 @@ impl Gossip {
         let mut all = Vec::new();
         for stranger in self.inner.lock().machine.strangers(time::now()).take(REPORTED_MAX) {
             let name = if stranger.name.is_empty() { "one" } else { &stranger.name };
-            let id = stranger
-                .id
-                .map_or("an earlier release".to_owned(), |id| format!("cluster id {id}"));
-            all.push(format!("{} at {} ({id})", Printable(name), stranger.address));
+            all.push(format!(
+                "{} at {} (cluster id {})",
+                Printable(name),
+                stranger.address,
+                stranger.id
+            ));
         }
         all
     }

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
 use super::{Gossip, Inner};
-use crate::domain::formats::FormatLevel;
 use crate::domain::membership::ClusterId;
 use crate::rpc::identity::{Directory, Sighting};
 
@@ -20,10 +19,6 @@ impl Gossip {
 impl Directory for Members {
     fn address(&self, name: &str) -> Option<SocketAddr> {
         Some(self.0.upgrade()?.lock().machine.info(name)?.gossip)
-    }
-
-    fn level(&self, name: &str) -> Option<FormatLevel> {
-        Some(FormatLevel::of_nonce(self.0.upgrade()?.lock().machine.info(name)?.process))
     }
 
     fn cluster_id(&self) -> Option<ClusterId> {

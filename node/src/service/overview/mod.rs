@@ -42,7 +42,7 @@ use super::secrets::CurrentSecrets;
 use crate::domain::membership::Health;
 use crate::domain::quorum::Level;
 use crate::domain::ring::PartitionId;
-use crate::rpc::message::GetReport;
+use crate::rpc::message::{GetReport, RequestHead};
 use crate::runtime::time::{self, Instant};
 
 /// How long an overview is shown before the nodes are asked again. Pages ask every 2 s, and get a
@@ -122,7 +122,7 @@ impl Node {
     pub fn report(&self) -> Option<&Report> {
         match &self.answer {
             Answer::Report(report) => Some(report),
-            Answer::Earlier | Answer::None => None,
+            Answer::None => None,
         }
     }
 
@@ -137,8 +137,6 @@ impl Node {
 pub enum Answer {
     /// Its report.
     Report(Box<Report>),
-    /// It is of an earlier version, and has no report.
-    Earlier,
     /// It did not answer, or was not asked since it is down.
     None,
 }
@@ -423,13 +421,15 @@ impl Observer {
         let datacenter = view.ring().record().datacenter(&node.datacenter);
         let is_local = datacenter.is_some() && datacenter == view.datacenter();
         let distance = if is_local { Distance::Local } else { Distance::Remote };
-        let head = GetReport::head(calls::peer_deadline(&peer, distance, ANSWER_WITHIN));
+        let head = RequestHead {
+            request_id: 0,
+            deadline: calls::peer_deadline(&peer, distance, ANSWER_WITHIN),
+        };
         let answer = calls::call(&peer, head, &GetReport).await;
         node.answer = match answer {
-            Ok(None) => Answer::Earlier,
-            Ok(Some(report)) => {
+            Ok(report) => {
                 details = serde_json::from_slice(&report).unwrap_or_default();
-                Report::from_json(&report).map_or(Answer::Earlier, |r| Answer::Report(Box::new(r)))
+                Report::from_json(&report).map_or(Answer::None, |r| Answer::Report(Box::new(r)))
             }
             Err(error) => {
                 tracing::debug!(peer = %node.name, %error, "a node sent no report");

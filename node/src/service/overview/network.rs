@@ -9,7 +9,7 @@ use super::Finding;
 use crate::runtime::mutant;
 use crate::service::worker::listed;
 
-/// What is wrong between one node and others. Earlier releases send none of it.
+/// What is wrong between one node and others.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Network {

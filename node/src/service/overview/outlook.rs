@@ -9,7 +9,7 @@ use crate::runtime::time;
 use crate::service::replica::Replica;
 use crate::service::secrets::CurrentSecrets;
 
-/// Earlier releases send none of it.
+///
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Outlook {

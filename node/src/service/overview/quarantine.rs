@@ -7,7 +7,7 @@ use super::{Finding, Report};
 use crate::service::replica::Replica;
 use crate::service::ring::condition::Condition;
 
-/// What no operator has acknowledged at one node. Earlier releases send none of it.
+/// What no operator has acknowledged at one node.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Quarantined {

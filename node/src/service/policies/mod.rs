@@ -183,8 +183,19 @@ impl BucketPolicies {
     /// depends on.
     pub(super) fn admit(&self, known: u32, from: &str, request: &Request) -> bool {
         let bucket = match request {
-            Request::Ring(_) | Request::GetReport(_) => return true,
-            Request::Ping(_) | Request::CollectTombstones(_) => return self.agrees(known, from),
+            Request::Ring(_)
+            | Request::GetRing(_)
+            | Request::AskVote(_)
+            | Request::Survey(_)
+            | Request::RaiseFloor(_)
+            | Request::GetReport(_)
+            | Request::GetWatermarks(_) => return true,
+            Request::Ping(_)
+            | Request::CollectTombstones(_)
+            | Request::GetCensus(_)
+            | Request::Vote(_)
+            | Request::Propose(_)
+            | Request::GetStanding(_) => return self.agrees(known, from),
             Request::Exchange(_) => None,
             Request::Replicate(request) => Some(request.key.bucket()),
             Request::StoreFar(request) => Some(request.key.bucket()),
@@ -213,9 +224,6 @@ impl BucketPolicies {
 
 impl State {
     fn set(&mut self, catalog: Catalog) {
-        if catalog.is_recorded() {
-            self.terms.require_catalog();
-        }
         self.has_registers = !catalog.linearizable().is_empty();
         self.has_pending = catalog.entries().any(|(_, entry)| entry.is_pending);
         self.catalog = catalog;

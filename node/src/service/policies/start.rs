@@ -44,7 +44,6 @@ impl Start {
         let has_data = engine.stats().keys > 0 || !engine.hint_owners().is_empty();
         let recorded = ring_file::load_catalog(&config.data).await?;
         let saved = if recorded.is_recorded() {
-            terms.require_catalog();
             Some(recorded)
         } else if has_ring || has_data {
             engine.load_base_policies().await?

@@ -3,8 +3,8 @@
 //! - It asks the cluster for each policy of the config that is not in force, as an operator would.
 //! - It has the voters record a common base when a member goes by other policies.
 //! - It aborts a creation whose creator is gone, which opens the bucket again.
-//! - It saves the base once all members know the catalog. Until then the config has to be able to
-//!   correct it, since earlier releases talk only to nodes with their own policies.
+//! - It saves the base once it has heard of all storage nodes. Until then the cluster may not have
+//!   begun, and the config can still correct it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -66,7 +66,7 @@ impl Shared {
             } else if self.policies().is_disputed() {
                 let recorded = self.keeper.record_base().await;
                 self.note("", "members have different bucket policies", recorded);
-            } else if !is_saved && self.keeper.check_upgraded().await.is_ok() {
+            } else if !is_saved && self.keeper.has_heard_of_all_owners() {
                 is_saved =
                     self.keeper.replica().engine().save_base_policies(&catalog).await.is_ok();
             }

@@ -3,7 +3,7 @@
 
 use super::requests::AnsweredHere;
 use crate::domain::key::Key;
-use crate::rpc::message::extension::GetCensus;
+use crate::rpc::message::census::GetCensus;
 use crate::rpc::message::register::Vote;
 use crate::rpc::message::{Fetch, Fetched, List, ListBucket, Replicate};
 

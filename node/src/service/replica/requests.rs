@@ -14,7 +14,7 @@ use crate::domain::object::Object;
 use crate::domain::recovery::Duty;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::ReplicaId;
-use crate::rpc::message::extension::GetCensus;
+use crate::rpc::message::census::GetCensus;
 use crate::rpc::message::{Call, Fetch, Fetched, List, ListBucket, Replicate, RequestHead};
 use crate::runtime::{mutant, time};
 use crate::storage::{LocalCopy, Ticket, TokenRange, WriteError};

@@ -21,7 +21,6 @@ use super::commit::CommitError;
 use super::{ANSWER_WITHIN, RingKeeper};
 use crate::domain::catalog::{self, BucketPolicy, Catalog, ENTRIES_MAX};
 use crate::domain::event;
-use crate::domain::formats::{FormatLevel, Support};
 use crate::domain::membership::Health;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::RingRecord;
@@ -56,9 +55,6 @@ pub(crate) enum CreateError {
     /// Nothing changed.
     #[error("{ENTRIES_MAX} buckets have a policy, which is the limit: use one of them")]
     TooMany,
-    /// Nothing changed. Try again after the upgrade.
-    #[error("a node or proxy runs a release that cannot create buckets: upgrade all of them first")]
-    EarlierRelease,
     /// Try again.
     #[error(
         "every storage node must confirm which keys it holds, and {} did not in time: start or \
@@ -101,12 +97,6 @@ impl Responses {
         }
         Ok(self.0.into_iter().filter_map(|(_, told)| told).collect())
     }
-}
-
-/// Refuses a request whose response has no place for `catalog`.
-pub(super) fn check_no_catalog(catalog: &Catalog) -> Result<(), Refusal> {
-    let reason = "the ring has bucket policies that this release cannot read: upgrade it";
-    if catalog.is_recorded() { Err(Refusal::Storage { reason: reason.to_owned() }) } else { Ok(()) }
 }
 
 impl RingKeeper {
@@ -172,15 +162,10 @@ impl RingKeeper {
         if self.replica.policies().under(view.ring()).entries().count() >= ENTRIES_MAX {
             return Err(CreateError::TooMany);
         }
-        let upgraded = self.check_upgraded().await;
         if policy != BucketPolicy::Siblings && !self.replica.policies().is_disputed() {
-            // One key refuses it, whatever else is in the way.
             let responses = self.survey(view, Some(bucket)).await?;
             responses.check_empty(bucket)?;
-            upgraded?;
             responses.complete()?;
-        } else {
-            upgraded?;
         }
         let catalog = self.common_catalog(view).await?;
         self.propose(view, |ring| match catalog.entry(bucket) {
@@ -223,7 +208,6 @@ impl RingKeeper {
         if view.ring().catalog().is_recorded() {
             return Ok(());
         }
-        self.check_upgraded().await?;
         let recorded = match self.common_catalog(&view).await {
             Ok(catalog) => self.propose(&view, |ring| catalog.record(ring)).await,
             Err(error) => Err(error),
@@ -251,14 +235,11 @@ impl RingKeeper {
         Ok(catalog::agree(&bases, |at, bucket| holders.contains(&(at, bucket.to_owned()))))
     }
 
-    /// Checks that all members can read a catalog.
-    pub(crate) async fn check_upgraded(&self) -> Result<(), CreateError> {
-        let deadline = time::now() + ANSWER_WITHIN;
-        match self.gossip.support(FormatLevel::CATALOG, &self.cluster, deadline).await {
-            Support::All => Ok(()),
-            Support::Partial => Err(CreateError::EarlierRelease),
-            Support::Unknown(member) => Err(CreateError::Unconfirmed(vec![member])),
-        }
+    /// True if gossip has brought each storage node of the ring.
+    pub(crate) fn has_heard_of_all_owners(&self) -> bool {
+        let view = self.view();
+        let is_known = |node| Some(node) == view.me() || self.gossip.knows(view.name(node));
+        view.owners().into_iter().all(is_known)
     }
 
     /// Has the voters decide a successor of the ring of `view` that differs only in its catalog.

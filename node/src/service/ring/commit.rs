@@ -11,7 +11,6 @@ use rand::{Rng as _, RngCore};
 
 pub use starling_api::change::Asked;
 
-use super::following::is_earlier_release;
 use super::objection::{Code, Objection, Remedy};
 use super::{ANSWER_WITHIN, RingKeeper};
 use crate::domain::catalog::Catalog;
@@ -21,8 +20,8 @@ use crate::domain::ring::planner::{self, Changes, Copies, Reason, Share};
 use crate::domain::ring::record::{TABLES_MAX, Voter};
 use crate::domain::ring::vote::{Answer, Ballot, Election, Question};
 use crate::domain::ring::{Member, NodeIndex, RingNumber, RingRecord};
-use crate::rpc::message::catalog::AskVoteWithCatalog;
-use crate::rpc::message::ring::{AskVote, GetMoves, Moves};
+use crate::rpc::message::catalog::AskVote;
+use crate::rpc::message::ring::{GetMoves, Moves};
 use crate::runtime::time::{self, Instant};
 use crate::runtime::{mutant, rng};
 use crate::service::calls;
@@ -366,19 +365,13 @@ impl RingKeeper {
         catalog: Catalog,
     ) -> Vec<(NodeIndex, Answer, Catalog)> {
         let view = self.view();
-        let (view, request) = (&view, &AskVoteWithCatalog { question, catalog });
+        let (view, request) = (&view, &AskVote { question, catalog });
         let ask = |node| async move {
-            let Some(peer) = view.peer(node) else { return self.vote(request.clone()).await.ok() };
-            if !view.is_down(node) && peer.is_pending() {
-                // The handshake tells its format level.
-                calls::connect(peer, calls::deadline(view, [node], ANSWER_WITHIN)).await;
+            if view.peer(node).is_none() {
+                return self.vote(request.clone()).await.ok();
             }
-            if is_earlier_release(peer) && !request.catalog.is_recorded() {
-                let request = AskVote(request.question.clone());
-                let answer = calls::call_member(view, node, 0, ANSWER_WITHIN, &request).await;
-                return Some((*answer.ok()?, Catalog::default()));
-            }
-            calls::call_member(view, node, 0, ANSWER_WITHIN, request).await.ok()
+            let vote = calls::call_member(view, node, 0, ANSWER_WITHIN, request).await.ok()?;
+            Some((vote.answer, vote.catalog))
         };
         let answers = calls::all(voters.iter().map(|voter| ask(voter.node)).collect()).await;
         let named = voters.iter().zip(answers).filter_map(|(voter, answer)| {

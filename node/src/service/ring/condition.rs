@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ANSWER_WITHIN, RingKeeper};
 use crate::domain::membership::Health;
-use crate::rpc::message::GetReport;
+use crate::rpc::message::{GetReport, RequestHead};
 use crate::runtime::{fs, mutant, time};
 use crate::service::calls;
 use crate::service::overview::KeptHints;
@@ -140,10 +140,9 @@ impl RingKeeper {
         if node.is_some_and(|node| view.is_down(node)) {
             return None;
         }
-        let head = GetReport::head(calls::deadline(&view, node, ANSWER_WITHIN));
-        let Some(report) = calls::call(&peer, head, &GetReport).await.ok()? else {
-            return Some((name, Condition::default()));
-        };
+        let head =
+            RequestHead { request_id: 0, deadline: calls::deadline(&view, node, ANSWER_WITHIN) };
+        let report = calls::call(&peer, head, &GetReport).await.ok()?;
         Some((name, serde_json::from_slice(&report).ok()?))
     }
 }

@@ -13,11 +13,9 @@ use futures_util::stream::FuturesUnordered;
 use super::{ANSWER_WITHIN, RingKeeper};
 use crate::domain::catalog::Catalog;
 use crate::domain::event;
-use crate::domain::formats::FormatLevel;
 use crate::domain::ring::RingRecord;
 use crate::rpc::message::RequestHead;
-use crate::rpc::message::catalog::GetRingAndCatalog;
-use crate::rpc::message::ring::GetRing;
+use crate::rpc::message::catalog::{GetRing, LatestRing};
 use crate::rpc::{CallError, Peer};
 use crate::runtime::time;
 use crate::service::calls::{self, Distance};
@@ -96,13 +94,6 @@ pub(in crate::service) async fn fetch_ring(
     head: RequestHead,
 ) -> Result<(RingRecord, Catalog), CallError> {
     calls::connect(peer, head.deadline).await;
-    match is_earlier_release(peer) {
-        true => Ok((*peer.call(head, &GetRing).await?, Catalog::default())),
-        false => peer.call(head, &GetRingAndCatalog).await,
-    }
-}
-
-/// True if `peer` is connected, and knows no catalog.
-pub(super) fn is_earlier_release(peer: &Peer) -> bool {
-    peer.level().is_some_and(|level| level < FormatLevel::CATALOG)
+    let LatestRing { record, catalog } = peer.call(head, &GetRing).await?;
+    Ok((record, catalog))
 }

@@ -50,7 +50,6 @@ use std::time::Duration;
 
 use tokio::sync::Mutex;
 
-use self::buckets::check_no_catalog;
 use self::outdated::Outdated;
 use super::anti_entropy::AntiEntropy;
 use super::cluster::{Cluster, View};
@@ -64,9 +63,9 @@ use crate::domain::refusal::Refusal;
 use crate::domain::ring::handover::{Holding, Receiver, Role, Verdict};
 use crate::domain::ring::vote::{self, Acceptor};
 use crate::domain::ring::{NodeIndex, PartitionId, ReplicaId, Ring, RingRecord};
-use crate::rpc::message::catalog::AskVoteWithCatalog;
+use crate::rpc::message::catalog::AskVote;
 use crate::rpc::message::ring::{
-    AskVote, GetRing, Moves, RingReply, RingRequest, TakeOver, Taken, TakenBy, WasTaken,
+    Moves, RingReply, RingRequest, TakeOver, Taken, TakenBy, WasTaken,
 };
 use crate::runtime::{mutant, rare};
 use crate::storage::ring_file::{self, RingState};
@@ -311,18 +310,6 @@ impl RingKeeper {
         request: RingRequest,
     ) -> Result<RingReply, Refusal> {
         Ok(match request {
-            RingRequest::GetRing(GetRing) => {
-                let view = self.cluster.view();
-                check_no_catalog(view.ring().catalog())?;
-                RingReply::Ring(Box::new(view.ring().record().clone()))
-            }
-            RingRequest::AskVote(AskVote(question)) => {
-                check_no_catalog(self.cluster.view().ring().catalog())?;
-                let request = AskVoteWithCatalog { question, catalog: Catalog::default() };
-                let (answer, catalog) = self.vote_for(&from, request).await?;
-                check_no_catalog(&catalog)?;
-                RingReply::Vote(Box::new(answer))
-            }
             RingRequest::TakeOver(request) => RingReply::Verdicts(self.give(&from, request).await?),
             RingRequest::Taken(Taken { token, partitions }) => {
                 self.release(&partitions, token).await?;
@@ -342,7 +329,7 @@ impl RingKeeper {
     pub(super) async fn vote_for(
         &self,
         from: &str,
-        request: AskVoteWithCatalog,
+        request: AskVote,
     ) -> Result<(vote::Answer, Catalog), Refusal> {
         if request.question.after > self.cluster.view().ring().number() {
             self.cluster.note_newer_ring(from);
@@ -352,8 +339,8 @@ impl RingKeeper {
 
     /// Votes on the next ring. The vote is durable when this returns. Also returns the catalog of
     /// the record that this node has accepted.
-    async fn vote(&self, request: AskVoteWithCatalog) -> Result<(vote::Answer, Catalog), Refusal> {
-        let AskVoteWithCatalog { question, catalog } = request;
+    async fn vote(&self, request: AskVote) -> Result<(vote::Answer, Catalog), Refusal> {
+        let AskVote { question, catalog } = request;
         let mut acceptor = self.acceptor.lock().await;
         event::VoteAsked.note();
         let after_ring = question.after.word();

@@ -28,7 +28,7 @@ use crate::domain::ring::handover::{Outcome, Role, Verdict};
 use crate::domain::ring::{NodeIndex, PartitionId, RingNumber};
 use crate::rpc::CallError;
 use crate::rpc::message::Call;
-use crate::rpc::message::register::{GetStanding, Standings};
+use crate::rpc::message::register::GetStanding;
 use crate::rpc::message::ring::{PARTITIONS_MAX, TakeOver, Taken, TakenBy, Want, WasTaken};
 use crate::runtime::time::Instant;
 use crate::runtime::{rng, time};
@@ -385,11 +385,7 @@ impl Mover {
         let replica = &self.keeper.replica;
         let voters = given.iter().filter(|_| replica.has_registers());
         let replicas = voters.map(|want| (want.partition, want.replica)).collect();
-        let standings = match self.call(from, &GetStanding { replicas }).await {
-            Ok(standings) => standings,
-            Err(_) if self.keeper.view().lacks_extensions(from) => Standings::default(),
-            Err(_) => return false,
-        };
+        let Ok(standings) = self.call(from, &GetStanding { replicas }).await else { return false };
         let flag = |want: &Want| (want.partition, standings.incomplete.contains(&want.partition));
         if replica.engine().set_incomplete(given.iter().map(flag).collect()).await.is_err() {
             return false;

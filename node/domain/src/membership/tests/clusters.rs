@@ -12,9 +12,9 @@ const LIVE: Option<ClusterId> = Some(ClusterId(1));
 const TEST: Option<ClusterId> = Some(ClusterId(2));
 
 /// A new process, with the name and the directory of the node in `slot`, at the address `at`.
-fn process(net: &Net, slot: usize, at: usize, level: FormatLevel) -> MemberInfo {
+fn process(net: &Net, slot: usize, at: usize) -> MemberInfo {
     let number = net.nodes.len() as u64 + 1;
-    let own = info(slot, slot % 3, level.nonce(number << 32));
+    let own = info(slot, slot % 3, FormatLevel::CURRENT.nonce(number << 32));
     MemberInfo { gossip: address(at), generation: number, ..own }
 }
 
@@ -25,13 +25,12 @@ fn start(net: &mut Net, own: MemberInfo, seeds: &[usize], id: Option<ClusterId>)
     slot
 }
 
-/// Without an id, the first cluster runs an earlier release.
+/// The first cluster has the id `live`, if any.
 fn two_clusters(live: Option<ClusterId>) -> Net {
     let mut net = Net::empty(1);
     for slot in 0..6 {
         let (seeds, id) = if slot < 3 { ([0, 1, 2], live) } else { ([3, 4, 5], TEST) };
-        let level = if id.is_some() { FormatLevel::CURRENT } else { FormatLevel::CATALOG };
-        let own = process(&net, slot, slot, level);
+        let own = process(&net, slot, slot);
         start(&mut net, own, &seeds, id);
     }
     net.run_ms(10_000);
@@ -44,7 +43,7 @@ fn a_node_at_a_reused_address_stays_with_its_own_cluster() {
     for (id, seeds) in [(TEST, &[3, 4][..]), (None, &[3, 4]), (None, &[0, 3, 4])] {
         let mut net = two_clusters(LIVE);
         net.crash(5);
-        let own = process(&net, 5, 2, FormatLevel::CURRENT);
+        let own = process(&net, 5, 2);
         let moved = start(&mut net, own, seeds, id);
         if !seeds.contains(&0) {
             // At first only the wrong cluster is heard.
@@ -65,7 +64,7 @@ fn a_node_at_a_reused_address_stays_with_its_own_cluster() {
 fn an_empty_node_gets_the_id_from_a_seed_or_as_the_only_one() {
     for seeds in [&[0, 1][..], &[0, 20, 21, 22], &[]] {
         let mut net = two_clusters(LIVE);
-        let own = process(&net, 8, 2, FormatLevel::CURRENT);
+        let own = process(&net, 8, 2);
         let empty = start(&mut net, own, seeds, None);
         net.run_ms(15_000);
         assert_eq!(net.nodes[empty].machine.cluster_id(), LIVE, "{seeds:?}");
@@ -81,7 +80,7 @@ fn start_empty_group(net: &mut Net, count: usize, first_name: usize) -> Vec<usiz
     let mut slots = Vec::new();
     for (index, at) in places.into_iter().enumerate() {
         let name = format!("node-{:04}", first_name + index).into();
-        let own = MemberInfo { name, ..process(net, at, at, FormatLevel::CURRENT) };
+        let own = MemberInfo { name, ..process(net, at, at) };
         slots.push(start(net, own, &seeds, None));
     }
     net.cuts.extend(slots.iter().map(|slot| (*slot, 0)));
@@ -129,39 +128,16 @@ fn empty_nodes_with_a_ring_or_with_live_namesakes_ignore_a_stale_seed() {
 }
 
 #[test]
-fn an_earlier_release_is_taken_with_a_members_directory_only() {
-    for (directory, expected) in [(2, Health::Up), (8, Health::Down)] {
-        let mut net = two_clusters(LIVE);
-        net.crash(2);
-        let own = process(&net, directory, 9, FormatLevel::CATALOG);
-        // It has announced itself when it first calls.
-        let earlier = start(&mut net, own, &[], None);
-        net.run_ms(2_000);
-        net.nodes[earlier].machine.set_seeds(vec![address(0), address(1)]);
-        net.run_ms(15_000);
-        assert_eq!(net.health(0, 2), expected);
-        assert_eq!(net.nodes[earlier].machine.cluster_id(), None, "it cannot read one");
-    }
-}
-
-#[test]
-fn the_first_node_creates_the_id_once_all_are_upgraded() {
+fn the_first_node_creates_the_id_of_a_cluster_that_has_none() {
     let mut net = two_clusters(None);
-    let owners = ["node-0000", "node-0001", "node-0002"];
-    for upgraded in 0..3 {
-        let own = process(&net, upgraded, upgraded, FormatLevel::CURRENT);
-        let last = start(&mut net, own, &[0, 1, 2], None);
-        net.run_ms(5_000);
-        for slot in 6..=last {
-            net.call(slot, |machine, now, out| {
-                let is_due = machine.should_create_id(&owners, true, now, out);
-                assert_eq!(is_due, (slot, upgraded) == (6, 2));
-            });
-        }
+    for slot in 0..3 {
+        net.call(slot, |machine, now, out| {
+            assert_eq!(machine.should_create_id(&OWNERS, true, now, out), slot == 0);
+        });
     }
-    net.nodes[6].machine.set_cluster_id(ClusterId(1));
+    net.nodes[0].machine.set_cluster_id(ClusterId(1));
     net.run_ms(10_000);
-    assert!(net.nodes[6..].iter().all(|node| node.machine.cluster_id() == LIVE));
+    assert!(net.nodes[..3].iter().all(|node| node.machine.cluster_id() == LIVE));
     assert_eq!(net.all_downs(), 0);
 }
 
@@ -172,7 +148,7 @@ fn restart(net: &mut Net, slot: usize, configured: Option<ClusterId>, written: &
     let before = &net.nodes[slot].machine;
     let (ids, at) = (before.stored_ids().clone(), before.own().gossip);
     let at = (0..3).find(|slot| address(*slot) == at).unwrap();
-    let own = process(net, at, at, FormatLevel::CURRENT);
+    let own = process(net, at, at);
     let next = start(net, own, &[0, 1, 2], None);
     net.nodes[next].machine.start_with_ids(ids, configured, written);
     for _ in 0..8 {
@@ -190,7 +166,7 @@ fn the_id_of_most_seeds_wins_and_the_other_is_kept() {
         for (replaced, expected) in [(1, LIVE), (2, Some(new))] {
             let mut net = two_clusters(LIVE);
             for at in 0..replaced {
-                let own = process(&net, 6 + at, at, FormatLevel::CURRENT);
+                let own = process(&net, 6 + at, at);
                 let slot = start(&mut net, own, &[0, 1, 2], Some(new));
                 net.cuts.extend([(2, slot), (slot, 2)]);
             }
@@ -208,7 +184,7 @@ fn the_id_of_most_seeds_wins_and_the_other_is_kept() {
 fn two_nodes_that_list_only_each_other_agree() {
     let mut net = Net::empty(1);
     for (slot, id) in [(0, TEST), (1, LIVE)] {
-        let own = process(&net, slot, slot, FormatLevel::CURRENT);
+        let own = process(&net, slot, slot);
         start(&mut net, own, &[1 - slot], id);
     }
     net.run_ms(10_000);
@@ -232,20 +208,20 @@ fn seeds_that_lead_to_another_running_cluster_are_not_followed() {
 fn a_node_that_merely_has_the_address_of_the_only_seed_is_not_followed() {
     let mut net = Net::empty(1);
     for (slot, seed, id) in [(0, 20, LIVE), (1, 0, TEST)] {
-        let own = process(&net, slot, slot, FormatLevel::CURRENT);
+        let own = process(&net, slot, slot);
         start(&mut net, own, &[seed], id);
     }
     net.run_ms(15_000);
-    assert_eq!(net.nodes[1].machine.doubt(&OWNERS, net.now()).unwrap().id, LIVE);
+    assert_eq!(net.nodes[1].machine.doubt(&OWNERS, net.now()).map(|one| one.id), LIVE);
 }
 
 #[test]
 fn an_empty_node_does_not_join_a_copy_that_remembers_its_seeds() {
     let mut net = Net::empty(1);
-    let own = process(&net, 2, 2, FormatLevel::CURRENT);
+    let own = process(&net, 2, 2);
     let empty = start(&mut net, own, &[0, 1, 2], None);
-    let own = MemberInfo { name: "proxy".into(), ..process(&net, 9, 9, FormatLevel::CURRENT) };
-    let remembered = (0..3).map(|at| process(&net, 6 + at, at, FormatLevel::CURRENT)).collect();
+    let own = MemberInfo { name: "proxy".into(), ..process(&net, 9, 9) };
+    let remembered = (0..3).map(|at| process(&net, 6 + at, at)).collect();
     let copy = net.start_with(own, WALL_MS, vec![address(10)], remembered);
     net.nodes[copy].machine.set_cluster_id(ClusterId(2));
     net.run_ms(15_000);
@@ -287,8 +263,7 @@ fn seeds_without_data_follow_the_configured_id_of_all_storage_nodes() {
 fn a_node_that_moves_returns_to_its_former_id_and_a_copy_does_not() {
     for (both_run_ms, expected) in [(0, LIVE), (15_000, Some(ClusterId(7)))] {
         let mut net = two_clusters(LIVE);
-        let (own, ids) =
-            (process(&net, 2, 9, FormatLevel::CURRENT), net.nodes[2].machine.stored_ids().clone());
+        let (own, ids) = (process(&net, 2, 9), net.nodes[2].machine.stored_ids().clone());
         let second = start(&mut net, own, &[0, 1, 2], None);
         net.nodes[second].machine.start_with_ids(ids, Some(ClusterId(7)), &[]);
         net.run_ms(both_run_ms);
@@ -319,7 +294,7 @@ fn the_only_seed_takes_no_id_from_a_cluster_that_is_merely_at_a_remembered_addre
         if is_its_seed {
             net.nodes[4].machine.set_seeds(vec![address(9)]);
         }
-        let own = process(&net, 9, 9, FormatLevel::CURRENT);
+        let own = process(&net, 9, 9);
         let remembered = vec![info(4, 1, 1), info(20, 2, 1)];
         let seed = net.start_with(own, WALL_MS + net.now_ms(), Vec::new(), remembered);
         net.run_ms(15_000);

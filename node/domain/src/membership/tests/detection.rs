@@ -3,7 +3,6 @@
 use rand::Rng;
 
 use super::net::{Net, info};
-use crate::formats::{FormatLevel, Support};
 use crate::membership::{Event, Health, Rule};
 use crate::ring::Member;
 
@@ -212,8 +211,6 @@ fn a_storage_node_that_only_the_ring_knows_is_found_down() {
         assert_eq!(node.machine.health("gone"), Health::Unknown);
         assert_eq!(node.machine.health(&owner.name), Health::Down);
         assert!(node.machine.view(&owner.name, now).is_none(), "it has no address to call");
-        let support = node.machine.support(FormatLevel::RENEWALS, &[&owner.name]);
-        assert_ne!(support, Support::All);
     }
     net.call(0, |machine, now, out| {
         let target = crate::membership::hash_of(&owner.name);

@@ -3,7 +3,6 @@
 mod clusters;
 mod datacenters;
 mod detection;
-mod formats;
 mod hostile;
 mod lifecycle;
 mod members;

@@ -22,7 +22,6 @@ use futures_util::stream::FuturesUnordered;
 use super::round::is_majority;
 use super::{Coordinator, lock};
 use crate::domain::event;
-use crate::domain::formats::FormatLevel;
 use crate::domain::key::Key;
 use crate::domain::register::command::Outcome;
 use crate::domain::ring::NodeIndex;
@@ -80,11 +79,7 @@ impl Coordinator {
             event::ProposerPassedOver { key: request.key.token() }.note();
             return Outcome::Unavailable;
         }
-        let call = if peer.level() >= Some(FormatLevel::CATALOG) {
-            peer.call(head, request)
-        } else {
-            peer.call(head, &Propose { clock: None, ..request.clone() })
-        };
+        let call = peer.call(head, request);
         tokio::select! {
             biased;
             reply = call => match reply {

@@ -20,7 +20,7 @@ use crate::domain::object::Object;
 use crate::domain::register::command::{self, Attempt, Command, Fate, Outcome};
 use crate::domain::register::{Ballot, Proposal};
 use crate::rpc::message::RequestHead;
-use crate::rpc::message::register::{Propose, SenderClock};
+use crate::rpc::message::register::Propose;
 use crate::runtime::{mutant, task, time};
 use crate::service::cluster::Electorate;
 
@@ -41,7 +41,7 @@ pub(super) type Leads = Mutex<BTreeMap<Proposal, u32>>;
 pub(super) struct Waiting {
     head: RequestHead,
     command: Command,
-    clock: Option<SenderClock>,
+    ttl_ms: Option<u64>,
     respond: oneshot::Sender<Outcome>,
 }
 
@@ -63,8 +63,8 @@ impl Batch {
 
     /// Lets each TTL count from `from_ms`.
     fn count_ttls(&mut self, from_ms: u64) {
-        for Waiting { command, clock, .. } in self.commands.iter_mut().flatten() {
-            if let Some(ttl_ms) = clock.and_then(|clock| clock.ttl_ms) {
+        for Waiting { command, ttl_ms, .. } in self.commands.iter_mut().flatten() {
+            if let Some(ttl_ms) = *ttl_ms {
                 command.action.move_expiry(from_ms.saturating_add(ttl_ms));
             }
         }
@@ -88,10 +88,10 @@ impl Coordinator {
     pub(super) async fn propose(
         self: &Arc<Self>,
         head: RequestHead,
-        Propose { key, command, clock }: Propose,
+        Propose { key, command, ttl_ms }: Propose,
     ) -> Outcome {
         let (respond, response) = oneshot::channel();
-        let waiting = Waiting { head, command, clock, respond };
+        let waiting = Waiting { head, command, ttl_ms, respond };
         {
             let mut queues = lock(&self.proposing.queues);
             match queues.get_mut(&key) {
@@ -265,7 +265,8 @@ mod tests {
         for (others, is_known) in [(0, true), (3, true), (4, false)] {
             let (respond, mut response) = oneshot::channel();
             let head = RequestHead { request_id: 1, deadline: time::now() };
-            let commands = vec![Some(Waiting { head, command: put.clone(), clock: None, respond })];
+            let commands =
+                vec![Some(Waiting { head, command: put.clone(), ttl_ms: None, respond })];
             let mut batch = Batch { commands, attempts: Vec::new(), round: 0 };
             let (mut base, first) =
                 prepare_offer(&key, &Arc::default(), proposal(1), &mut batch, 0);

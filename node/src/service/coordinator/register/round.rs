@@ -182,8 +182,9 @@ impl Coordinator {
         if let (Some(node), Ok(voted)) = (node, &voted)
             && let Some(peer) = self.cluster.view().peer(node)
         {
-            // A release that tells no clock leaves expiry to the proposer's.
-            peer.note_clock(voted.clock.unwrap_or_else(time::wall_clock_ms), sent);
+            if let Some(wall_ms) = voted.clock {
+                peer.note_clock(wall_ms, sent);
+            }
         }
         (slot, node.zip(voted.ok()))
     }
