@@ -119,12 +119,15 @@ impl Config {
 
     /// Returns the conflict policy of every bucket, and the pruning rules of causal contexts.
     pub fn policies(&self) -> Policies {
-        let lww = self.buckets.iter().filter(|(_, bucket)| bucket.conflicts == Conflicts::Lww);
+        let buckets_with = |conflicts: Conflicts| {
+            let buckets = self.buckets.iter().filter(move |(_, one)| one.conflicts == conflicts);
+            buckets.map(|(name, _)| name.clone())
+        };
         let pruning =
             Pruning { actors_max: self.limits.vector_actors, age_s: self.limits.vector_age_s };
-        Policies::new(lww.map(|(name, _)| name.clone()))
+        Policies::new(buckets_with(Conflicts::Lww))
             .with_pruning(pruning)
-            .with_linearizable(self.linearizable_buckets.clone())
+            .with_linearizable(buckets_with(Conflicts::Linearizable).collect())
     }
 
     /// True if clients need an access token.

@@ -57,7 +57,6 @@ fn read(text: &str, variables: &BTreeMap<String, String>) -> Result<Config, Conf
     removed::refuse_gossip_secret(&mut file, variables, &mut errors);
     env::overlay(&mut file, variables, &mut errors);
     complete(&mut file, &mut errors);
-    split_linearizable(&mut file);
     match serde_json::from_value(Value::Object(file)) {
         Ok(config) => {
             rules::check(&config, &mut errors);
@@ -69,20 +68,6 @@ fn read(text: &str, variables: &BTreeMap<String, String>) -> Result<Config, Conf
             Err(errors)
         }
     }
-}
-
-/// Moves the linearizable buckets to a field of their own. `Conflicts` is a released enum, and
-/// cannot gain a variant.
-fn split_linearizable(file: &mut Tree) {
-    let mut names = Vec::new();
-    if let Some(buckets) = file.get_mut("buckets").and_then(Value::as_object_mut) {
-        buckets.retain(|name, bucket| {
-            let is_linearizable = bucket["conflicts"] == "linearizable";
-            names.extend(is_linearizable.then(|| name.clone()));
-            !is_linearizable
-        });
-    }
-    file.insert("linearizable_buckets".to_owned(), names.into());
 }
 
 /// The configuration of an empty file. Settings without a default are empty.

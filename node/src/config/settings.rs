@@ -3,7 +3,7 @@
 //! To add a setting, add an entry. Nothing else has to change: the file, environment variables,
 //! error messages and `starling config --example` follow from it. Units stand last in a name.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -76,10 +76,6 @@ settings! {
         anti_entropy: AntiEntropy;
         /// Buckets that differ from the default.
         buckets: BTreeMap<String, Bucket>;
-        /// Buckets whose keys have compare-and-set. A file lists them under `buckets`, with
-        /// `conflicts: linearizable`.
-        #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-        linearizable_buckets: BTreeSet<String>;
         /// Log lines.
         log: Log;
     }
@@ -332,6 +328,8 @@ pub enum Conflicts {
     Siblings,
     /// Only the last write is kept.
     Lww,
+    /// There are none: the writes of a key have one order, and may have conditions.
+    Linearizable,
 }
 
 /// Moment at which a write is acked.

@@ -91,7 +91,11 @@ impl LoadedNodes {
             BucketKind::Lww => {
                 config.buckets.insert(BUCKET.to_owned(), Bucket { conflicts: Conflicts::Lww });
             }
-            BucketKind::Linearizable => config.linearizable_buckets.extend([BUCKET.to_owned()]),
+            BucketKind::Linearizable => {
+                config
+                    .buckets
+                    .insert(BUCKET.to_owned(), Bucket { conflicts: Conflicts::Linearizable });
+            }
         }
         config
     }

@@ -94,7 +94,7 @@ fn config(
 ) -> Config {
     let at = |ip, port| SocketAddr::new(ip, port).to_string();
     let (rpc, http) = (at(own, RPC_PORT), at(own, super::HTTP_PORT));
-    let mut config = Config {
+    Config {
         node: name.to_string(),
         members: Vec::new(),
         founders: founders.map(|founder| founder.to_string()).into(),
@@ -106,9 +106,7 @@ fn config(
         vnodes: plan.settings.vnodes,
         replication: Replication { n: 2, r: Level::One, w: Level::One, sloppy: true },
         ..node::config(plan, NodeNo(1))
-    };
-    config.linearizable_buckets.extend(plan.registers.map(|_| registers::BUCKET.to_owned()));
-    config
+    }
 }
 
 /// Runs one of its nodes until that shows a contact with the other cluster.

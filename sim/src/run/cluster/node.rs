@@ -93,7 +93,6 @@ pub(crate) async fn prepare(site: &Site) -> Result<Config, String> {
     if plan.access.is_some() {
         config.security.access = Access::Required;
     }
-    config.linearizable_buckets.extend(plan.registers.map(|_| registers::BUCKET.to_owned()));
     if plan.autojoining().contains(&site.node) {
         config.autojoin_s = plan.autojoin_s.unwrap_or(0);
     }
@@ -156,7 +155,13 @@ pub(crate) fn config(plan: &ClusterPlan, node: NodeNo) -> Config {
         None => default_config(CLUSTER, node, listed.map(|n| member(plan, n)).collect()),
     };
     let settings = &plan.settings;
-    let last_write = settings.last_write.iter().cloned();
+    let mut buckets = base.buckets.clone();
+    for name in &settings.last_write {
+        buckets.insert(name.clone(), Bucket { conflicts: Conflicts::Lww });
+    }
+    if plan.registers.is_some() {
+        buckets.insert(registers::BUCKET.to_owned(), Bucket { conflicts: Conflicts::Linearizable });
+    }
     Config {
         data: "/data".into(),
         secret_file: if settings.tls { encryption::SECRET_FILE.into() } else { PathBuf::new() },
@@ -192,7 +197,7 @@ pub(crate) fn config(plan: &ClusterPlan, node: NodeNo) -> Config {
             period_ms: settings.anti_entropy_ms.unwrap_or(base.anti_entropy.period_ms),
             ..base.anti_entropy
         },
-        buckets: last_write.map(|name| (name, Bucket { conflicts: Conflicts::Lww })).collect(),
+        buckets,
         ..base
     }
 }
