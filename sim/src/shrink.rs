@@ -24,7 +24,7 @@ pub(crate) fn details(plan: &ClusterPlan) -> Vec<String> {
     let Ok(text) = serde_json::from_str::<Value>(&plan.to_json()) else { return Vec::new() };
     let mut found: Vec<String> = (0..plan.rare.len()).map(|at| format!("/rare/{at}")).collect();
     found.push("/founding".to_owned());
-    found.extend((0..plan.basic_faults().len()).map(|at| format!("/faults/{at}/aim")));
+    found.extend((0..plan.faults.len()).map(|at| format!("/faults/{at}/aim")));
     // Another contract would promise other things.
     for (name, value) in plan.options().iter().filter(|field| field.0 != "contract") {
         match value.as_array() {
@@ -72,7 +72,7 @@ mod tests {
     #[test]
     fn every_part_of_many_plans_can_go_alone() {
         for seed in 0..60 {
-            let mut plan = ClusterPlan::draw_basic(seed);
+            let mut plan = ClusterPlan::draw(seed);
             plan.operations.truncate(10);
             for kind in KINDS {
                 let parts = kind.parts(&Store::default(), &AnyPlan::Cluster(plan.clone()));
@@ -94,10 +94,8 @@ mod tests {
                 && plan.changes.is_empty()
                 && plan.owners().len() > plan.settings.replicas as usize
         };
-        let plan = ClusterPlan {
-            founding: None,
-            ..(0..).map(ClusterPlan::draw_basic).find(has_room).unwrap()
-        };
+        let plan =
+            ClusterPlan { founding: None, ..(0..).map(ClusterPlan::draw).find(has_room).unwrap() };
         let of = |plan: &ClusterPlan, node: u32| {
             let is_at = |op: &&Operation| op.node == NodeNo(node);
             plan.operations.iter().filter(is_at).count()

@@ -47,16 +47,13 @@ impl Subject for Store {
     type Flags = StoreFlags;
 
     fn catalog(&self) -> Catalog {
-        let events = match self.is_mixed() {
-            true => vec![events::operator::EarlierVersion::NAME],
-            false => [events::NODE, events::RARE, events::CLIENTS, events::EXTRAS, events::ORACLE]
-                .concat(),
-        };
+        let mut events =
+            [events::NODE, events::RARE, events::CLIENTS, events::EXTRAS, events::ORACLE].concat();
+        if self.is_mixed() {
+            events.push(events::operator::EarlierVersion::NAME);
+        }
         let later = plan::fault::MIDDLEBOXES.into_iter().chain(plan::fault::ROUTING);
-        let later = later
-            .map(starling_harness::Fault::name)
-            .chain([plan::fault::SHORT_IO])
-            .filter(|_| !self.is_mixed());
+        let later = later.map(starling_harness::Fault::name).chain([plan::fault::SHORT_IO]);
         Catalog {
             invariants: oracle::Invariant::ALL.map(|one| one.name().to_owned()).into(),
             faults: StoreFault::NAMES.into_iter().chain(later).collect(),
@@ -72,15 +69,7 @@ impl Subject for Store {
     }
 
     fn draw(&self, seed: u64) -> AnyPlan {
-        if !self.is_mixed() {
-            return AnyPlan::Cluster(ClusterPlan::draw(seed));
-        }
-        let mut plan = ClusterPlan::draw_basic(seed);
-        // The harness asks nodes of today's version alone, and follows changes of the ring so.
-        // Nor may n1 restart before it was asked where keys live.
-        plan.changes.clear();
-        plan.founding = None;
-        AnyPlan::Cluster(plan)
+        AnyPlan::Cluster(ClusterPlan::draw(seed))
     }
 
     fn searches(&self) -> &[Search<AnyPlan>] {

@@ -6,6 +6,7 @@
 //! ```text
 //! Cargo.toml      starling-mixed: depends on starling-sim and on both nodes
 //! main.rs         sim/mixed/main.rs
+//! process.rs      run/cluster/process.rs, which starts the earlier node here
 //! before/node     the earlier node, renamed to starling-before, and its crates as version 0.0.0
 //! ```
 
@@ -22,6 +23,7 @@ use super::{CommandError, MixedArguments};
 const LAST_RELEASE: &str = include_str!("../../mixed/last-release");
 
 const MAIN: &str = include_str!("../../mixed/main.rs");
+const PROCESS: &str = include_str!("../run/cluster/process.rs");
 
 /// Builds the program for `arguments` and runs it. Returns its exit code.
 pub(super) fn mixed(arguments: &MixedArguments) -> Result<u8, CommandError> {
@@ -76,6 +78,7 @@ fn write_packages(root: &Path, folder: &Path) -> io::Result<()> {
     fs::remove_file(folder.join("before/Cargo.toml"))?;
     fs::write(folder.join("Cargo.toml"), workspace_of_both(&workspace, &root.to_string_lossy()))?;
     fs::copy(root.join("Cargo.lock"), folder.join("Cargo.lock"))?;
+    fs::write(folder.join("process.rs"), PROCESS)?;
     fs::write(folder.join("main.rs"), MAIN)
 }
 
@@ -115,8 +118,9 @@ fn workspace_of_both(earlier: &str, root: &str) -> String {
          name = \"starling-mixed\"\n\
          path = \"main.rs\"\n\n\
          [dependencies]\n\
-         before = {{ package = \"starling-before\", path = \"before/node\" }}\n\
-         starling = {{ package = \"starling-node\", path = \"{root}/node\" }}\n\
+         starling = {{ package = \"starling-before\", path = \"before/node\" }}\n\
+         serde_json.workspace = true\n\
+         starling-world.workspace = true\n\
          starling-sim = {{ path = \"{root}/sim\" }}\n\
          tokio.workspace = true\n\n\
          [workspace]\n\

@@ -169,14 +169,9 @@ pub fn main() -> u8 {
 
 /// The same for a cluster of two versions: Starling as it is, and as `before` boots it.
 #[cfg(madsim)]
-pub fn main_mixed(
-    before: impl Fn(starling::config::Config) -> std::pin::Pin<Box<dyn Future<Output = String> + Send>>
-    + Send
-    + Sync
-    + 'static,
-) -> u8 {
+pub fn main_mixed(before: crate::run::Boot) -> u8 {
     spin::limit(spin::Limits::default());
-    cli::main(&Store { before: Some(std::sync::Arc::new(before)) })
+    cli::main(&Store { before: Some(before) })
 }
 
 fn dispatch(command: Command) -> Result<u8, CommandError> {

@@ -160,9 +160,11 @@ pub(crate) struct Suspend {
 
 /// The weight and zone of a storage node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Placement {
-    pub(crate) vnodes: u32,
-    pub(crate) zone: u32,
+pub struct Placement {
+    /// Its weight.
+    pub vnodes: u32,
+    /// The number of its zone.
+    pub zone: u32,
 }
 
 impl Token {

@@ -118,7 +118,7 @@ fn failing(finding: Finding) -> Report {
 
 #[test]
 fn the_life_of_a_lost_write_names_the_node_that_lost_it() {
-    let plan = ClusterPlan::draw_basic(1);
+    let plan = ClusterPlan::draw(1);
     let record = lost_write(&plan);
     let names = Names::new(&plan, &record);
     let lead = finding("lost-write");
@@ -143,7 +143,7 @@ fn the_life_of_a_lost_write_names_the_node_that_lost_it() {
 
 #[test]
 fn a_replaced_write_is_not_lost() {
-    let plan = ClusterPlan::draw_basic(1);
+    let plan = ClusterPlan::draw(1);
     let mut record = lost_write(&plan);
     record.events.push(event(7, 2, "sibling_dropped", word(), DOT));
     let names = Names::new(&plan, &record);
@@ -154,7 +154,7 @@ fn a_replaced_write_is_not_lost() {
 
 #[test]
 fn a_page_follows_the_key_of_its_finding_and_not_one_in_its_words() {
-    let plan = ClusterPlan::draw_basic(1);
+    let plan = ClusterPlan::draw(1);
     let record = lost_write(&plan);
     let key_of = |text: &str, key: Option<&str>| {
         let mut finding = Finding::new(text);
@@ -173,7 +173,7 @@ fn page(plan: &ClusterPlan, record: &Record) -> String {
 
 #[test]
 fn data_cannot_end_the_script_of_a_page() {
-    let plan = ClusterPlan::draw_basic(1);
+    let plan = ClusterPlan::draw(1);
     let record = lost_write(&plan);
     let page = page(&plan, &record);
     assert_eq!(page.matches("</script>").count(), 3, "the data and two scripts");
@@ -183,7 +183,7 @@ fn data_cannot_end_the_script_of_a_page() {
 
 #[test]
 fn a_long_run_makes_a_page_that_is_not_too_large() {
-    let plan = ClusterPlan::draw_basic(1);
+    let plan = ClusterPlan::draw(1);
     let mut record = lost_write(&plan);
     // Each of them has words of its own, which is the worst case.
     let many = (0..200_000).map(|n| event(8 + n, 3, "disk_write", 0, u64::MAX - n));

@@ -55,7 +55,7 @@ pub struct ClusterPlan {
     /// The changes of the ring, in their order. Each begins when the one before is made.
     #[serde(default)]
     pub(crate) changes: Vec<RingChange>,
-    /// What goes wrong. The [basic](StoreFault::is_basic) kinds come first.
+    /// What goes wrong. The order decides which of two faults at one time begins first.
     pub(crate) faults: Vec<PlannedFault>,
     /// What clients do, in the order of their moments.
     pub(crate) operations: Vec<Operation>,
@@ -165,46 +165,14 @@ impl ClusterPlan {
         keys
     }
 
-    /// The faults of [basic](StoreFault::is_basic) kinds.
-    pub(crate) fn basic_faults(&self) -> &[PlannedFault] {
-        &self.faults[..self.faults.partition_point(|fault| fault.what.is_basic())]
+    /// The faults that can make a request fail. Short reads and writes cannot.
+    pub(crate) fn disturbances(&self) -> impl Iterator<Item = &PlannedFault> {
+        self.faults.iter().filter(|fault| !matches!(fault.what, StoreFault::ShortIo { .. }))
     }
 
-    /// The plan without options and aims, and with basic faults alone.
-    pub(crate) fn into_basic(self) -> Self {
-        let mut faults = self.basic_faults().to_vec();
-        for fault in &mut faults {
-            fault.aim = None;
-        }
-        Self {
-            version: self.version,
-            seed: self.seed,
-            about: self.about,
-            expect: self.expect,
-            mutant: self.mutant,
-            rare: self.rare,
-            length: self.length,
-            nodes: self.nodes,
-            settings: self.settings,
-            founding: self.founding,
-            links: self.links,
-            clients: self.clients,
-            changes: self.changes,
-            faults,
-            operations: self.operations,
-            ..Self::default()
-        }
-    }
-
-    /// Adds `fault` in its place in the list.
-    pub(crate) fn insert_fault(&mut self, fault: PlannedFault) {
-        self.faults.push(fault);
-        self.sort_faults();
-    }
-
-    /// Puts the basic kinds first. The order decides which of two faults at one time begins first.
-    pub(crate) fn sort_faults(&mut self) {
-        self.faults.sort_by_key(|fault| !fault.what.is_basic());
+    /// True if it has such a fault.
+    pub(crate) fn has_disturbances(&self) -> bool {
+        self.disturbances().next().is_some()
     }
 
     /// The node of each fault `new_address`.

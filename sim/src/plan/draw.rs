@@ -40,9 +40,6 @@ pub const SMALLEST: EngineSettings = EngineSettings {
     cache_bytes: 0,
 };
 
-/// When a basic plan ends at the earliest. Others end when they have healed.
-const BASIC_TOTAL_MS: u64 = 60_000;
-
 /// Faults may hold up all changes of the ring. Healing has the time for so many.
 const CHANGES_MAX: usize = 4;
 
@@ -51,13 +48,13 @@ const CHANGES_MAX: usize = 4;
 enum Class {
     /// All.
     Setup,
-    /// All. A basic plan, and one with incidents, has at most one such feature.
+    /// All. A plan with incidents has at most one such feature.
     Ring,
     /// Those with the contract `availability`.
     Incidents,
     /// All others.
     Rough,
-    /// The same, and the seed's load multiplies its chance. A basic plan has one such feature.
+    /// The same, and the seed's load multiplies its chance.
     Faults,
 }
 
@@ -66,19 +63,16 @@ struct Feature {
     name: &'static str,
     percent: u64,
     class: Class,
-    /// False if a released plan cannot hold it, or nodes of earlier releases need not pass it.
-    is_basic: bool,
     /// Adds it. If the plan is refused then, the feature is left out.
     add: fn(&mut ClusterPlan, &mut Die),
 }
 
 macro_rules! features {
-    ($($percent:literal $class:ident $is_basic:literal $file:ident::$add:ident,)*) => {
+    ($($percent:literal $class:ident $file:ident::$add:ident,)*) => {
         &[$(Feature {
             name: stringify!($add),
             percent: $percent,
             class: $class,
-            is_basic: $is_basic,
             add: $file::$add,
         }),*]
     };
@@ -86,83 +80,83 @@ macro_rules! features {
 
 /// In the order in which they are added.
 const FEATURES: &[Feature] = features! {
-      1 Setup     false cluster::many_nodes,
-     30 Setup     true  cluster::datacenters,
-      1 Setup     false cluster::large_datacenters,
-     35 Setup     true  cluster::proxy,
-    100 Setup     true  cluster::settings,
-      1 Setup     false cluster::many_partitions,
-     20 Setup     true  cluster::read_one_write_all,
-    100 Rough     true  cluster::tight_limits,
-     10 Rough     true  cluster::no_hints,
-     65 Setup     true  cluster::rare_paths,
-     20 Ring      true  ring::resize,
-     15 Incidents false incidents::more_resizes,
-     35 Ring      true  ring::joins_and_leaves,
-     10 Faults    true  ring::removal,
-      6 Faults    true  ring::lost_majority,
-      5 Ring      true  ring::relocation,
-      3 Rough     false ring::dead_node_in_open_change,
-     15 Ring      false ring::adjustment,
-      5 Rough     false ring::full_node_leaves,
-     25 Setup     false cluster::slow_wan,
-     40 Setup     true  cluster::founding,
-    100 Incidents false incidents::clean_setup,
-    100 Setup     true  cluster::fit_knobs,
-    100 Setup     true  requests::clients,
-    100 Setup     true  requests::operations,
-     10 Setup     true  requests::fresh_keys,
-     50 Setup     true  odd::odd_writes,
-     15 Setup     true  odd::piles,
-     40 Setup     true  renewals::keep_alives,
-     60 Setup     true  requests::reads_after,
-     82 Incidents false incidents::incidents,
-    100 Incidents false incidents::busy_change,
-     14 Faults    true  fault::replaced_directory,
-     10 Faults    true  fault::owner_away,
-      6 Faults    true  fault::homes_away,
-      7 Faults    true  fault::damaged_tables,
-     30 Faults    true  fault::lost_datacenters,
-     10 Faults    true  fault::burnt_datacenter,
-     15 Faults    true  fault::wrong_clocks,
-      5 Faults    true  triggers::torn_writes,
-     10 Faults    true  triggers::interruptions,
-     10 Faults    false races::race_collection,
-      8 Faults    false races::race_hand_over,
-      5 Faults    false races::interrupt_requests,
-     35 Faults    false races::race_resize,
-     20 Faults    false races::interrupt_refill,
-     35 Faults    true  fault::mix,
-      7 Rough     true  restore::cluster_restore,
-     12 Setup     false extras::access,
-     20 Faults    false fault::burst,
-     25 Faults    false triggers::second_strikes,
-     15 Faults    false triggers::aims,
-     10 Faults    false fault::suspends,
-     30 Rough     false races::race_return,
-     25 Setup     false extras::long_log,
-    100 Setup     false outages::outages,
-     30 Rough     false outages::split_without_seeds,
-     80 Setup     false extras::replacements,
-     30 Setup     false extras::autojoin,
-     70 Incidents false extras::stops,
-     60 Setup     false extras::global_level,
-     25 Setup     false creations::creations,
-     60 Setup     false extras::registers,
-     60 Setup     false extras::crowd,
-    100 Setup     false extras::client_options,
-     25 Setup     false extras::short_io,
-     20 Faults    false fault::middleboxes,
-    100 Setup     false extras::linux_tcp,
-     40 Setup     false addresses::names,
-     30 Faults    false addresses::moves,
-     30 Faults    false addresses::dns,
-     60 Rough     false addresses::neighbor,
-      8 Faults    false addresses::black_hole,
-     15 Rough     false addresses::inspections,
-     50 Rough     false races::replace_in_hand_over,
-     10 Faults    false fault::socket_errors,
-     50 Setup     false extras::strict_by_default,
+      1 Setup     cluster::many_nodes,
+     30 Setup     cluster::datacenters,
+      1 Setup     cluster::large_datacenters,
+     35 Setup     cluster::proxy,
+    100 Setup     cluster::settings,
+      1 Setup     cluster::many_partitions,
+     20 Setup     cluster::read_one_write_all,
+    100 Rough     cluster::tight_limits,
+     10 Rough     cluster::no_hints,
+     65 Setup     cluster::rare_paths,
+     20 Ring      ring::resize,
+     15 Incidents incidents::more_resizes,
+     35 Ring      ring::joins_and_leaves,
+     10 Faults    ring::removal,
+      6 Faults    ring::lost_majority,
+      5 Ring      ring::relocation,
+      3 Rough     ring::dead_node_in_open_change,
+     15 Ring      ring::adjustment,
+      5 Rough     ring::full_node_leaves,
+     25 Setup     cluster::slow_wan,
+     40 Setup     cluster::founding,
+    100 Incidents incidents::clean_setup,
+    100 Setup     cluster::fit_knobs,
+    100 Setup     requests::clients,
+    100 Setup     requests::operations,
+     10 Setup     requests::fresh_keys,
+     50 Setup     odd::odd_writes,
+     15 Setup     odd::piles,
+     40 Setup     renewals::keep_alives,
+     60 Setup     requests::reads_after,
+     82 Incidents incidents::incidents,
+    100 Incidents incidents::busy_change,
+     14 Faults    fault::replaced_directory,
+     10 Faults    fault::owner_away,
+      6 Faults    fault::homes_away,
+      7 Faults    fault::damaged_tables,
+     30 Faults    fault::lost_datacenters,
+     10 Faults    fault::burnt_datacenter,
+     15 Faults    fault::wrong_clocks,
+      5 Faults    triggers::torn_writes,
+     10 Faults    triggers::interruptions,
+     10 Faults    races::race_collection,
+      8 Faults    races::race_hand_over,
+      5 Faults    races::interrupt_requests,
+     35 Faults    races::race_resize,
+     20 Faults    races::interrupt_refill,
+     35 Faults    fault::mix,
+      7 Rough     restore::cluster_restore,
+     12 Setup     extras::access,
+     20 Faults    fault::burst,
+     25 Faults    triggers::second_strikes,
+     15 Faults    triggers::aims,
+     10 Faults    fault::suspends,
+     30 Rough     races::race_return,
+     25 Setup     extras::long_log,
+    100 Setup     outages::outages,
+     30 Rough     outages::split_without_seeds,
+     80 Setup     extras::replacements,
+     30 Setup     extras::autojoin,
+     70 Incidents extras::stops,
+     60 Setup     extras::global_level,
+     25 Setup     creations::creations,
+     60 Setup     extras::registers,
+     60 Setup     extras::crowd,
+    100 Setup     extras::client_options,
+     25 Setup     extras::short_io,
+     20 Faults    fault::middleboxes,
+    100 Setup     extras::linux_tcp,
+     40 Setup     addresses::names,
+     30 Faults    addresses::moves,
+     30 Faults    addresses::dns,
+     60 Rough     addresses::neighbor,
+      8 Faults    addresses::black_hole,
+     15 Rough     addresses::inspections,
+     50 Rough     races::replace_in_hand_over,
+     10 Faults    fault::socket_errors,
+     50 Setup     extras::strict_by_default,
 };
 
 /// The loads of seeds, with their weights. A seed with the load 0 has only incidents.
@@ -174,37 +168,27 @@ pub(super) enum Profile {
     /// With faults of any kinds in each seed.
     Dense,
     Full,
-    /// With few faults, and basic features alone.
-    Basic,
 }
 
 pub(super) fn scenario(seed: u64, profile: Profile) -> ClusterPlan {
     let dice = Dice::new(seed);
     let load = dice.stream("load", 0, 0).weighted(&LOADS);
-    let is_basic = profile == Profile::Basic;
     let load = match profile {
         Profile::Dense => load.max(1),
         Profile::Full => load,
-        Profile::Basic => dice.stream("load", 0, 0).weighted(&[(7, 0), (93, 1)]),
     };
     let mut plan = cluster::empty(seed, load == 0);
-    if is_basic {
-        plan.length.total_ms = BASIC_TOTAL_MS;
-    }
     plan.contract = Some(if load == 0 { Contract::Availability } else { Contract::Safety });
-    for feature in FEATURES.iter().filter(|one| one.is_basic || !is_basic) {
+    for feature in FEATURES {
         let factor = match feature.class {
-            Ring if is_basic || load == 0 => {
-                u64::from(plan.changes.is_empty() && !seed.is_multiple_of(3))
-            }
+            Ring if load == 0 => u64::from(plan.changes.is_empty() && !seed.is_multiple_of(3)),
             Setup | Ring => 1,
             Incidents => u64::from(load == 0),
             // A dead end is checked only without other faults.
             _ if plan.lasting_faults().is_some() => 0,
             Rough => load.min(1),
             // The last chance for a seed that is to have faults.
-            Faults if feature.name == "mix" && plan.basic_faults().is_empty() => 100 * load,
-            Faults if is_basic && !plan.basic_faults().is_empty() => 0,
+            Faults if feature.name == "mix" && plan.faults.is_empty() => 100 * load,
             Faults => load,
         };
         let mut rng = dice.stream(feature.name, 0, 0);
@@ -228,11 +212,6 @@ impl ClusterPlan {
     /// The plan of `seed`.
     pub fn draw(seed: u64) -> Self {
         scenario(seed, Profile::Full)
-    }
-
-    /// The same with few faults, and basic features alone.
-    pub(crate) fn draw_basic(seed: u64) -> Self {
-        scenario(seed, Profile::Basic).into_basic()
     }
 
     /// The plan of `seed` with all its features, and with a further burst and second strikes.
@@ -263,7 +242,7 @@ impl ClusterPlan {
             At::On(_) => for_ms,
         };
         let id = self.next_fault_id();
-        self.attempt(|plan| plan.insert_fault(PlannedFault { id, at, for_ms, what, aim: None }));
+        self.attempt(|plan| plan.faults.push(PlannedFault { id, at, for_ms, what, aim: None }));
         self.operations = operations;
     }
 
@@ -271,7 +250,7 @@ impl ClusterPlan {
     /// refused then.
     fn add_uncut(&mut self, at_ms: u64, for_ms: u64, what: impl Into<StoreFault>) {
         let (id, at, what) = (self.next_fault_id(), At::Ms(at_ms), what.into());
-        self.attempt(|plan| plan.insert_fault(PlannedFault { id, at, for_ms, what, aim: None }));
+        self.attempt(|plan| plan.faults.push(PlannedFault { id, at, for_ms, what, aim: None }));
     }
 
     fn add_suspend(&mut self, at_ms: u64, for_ms: u64, node: NodeNo) {
@@ -304,7 +283,7 @@ mod tests {
                 has("damaged_table") && plan.changes_copies(),
                 plan.datacenters() > 1 && plan.changes.iter().any(|one| !one.remove.is_empty()),
                 plan.datacenters() > 1 && has("restored_snapshot"),
-                plan.basic_faults().is_empty(),
+                !plan.has_disturbances(),
             ];
             met.iter_mut().zip(pairs).for_each(|(times, is)| *times += u32::from(is));
         }

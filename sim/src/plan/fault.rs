@@ -356,13 +356,7 @@ pub(crate) enum StoreFault {
 } }
 
 impl StoreFault {
-    /// True for the kinds of [`StoreFault::NAMES`], from which seeds draw their mixes and bursts.
-    /// Each other kind has a feature of its own, and further features take no account of it.
-    pub(crate) fn is_basic(&self) -> bool {
-        StoreFault::NAMES.contains(&self.name())
-    }
-
-    /// The names of all kinds, in the order in which seeds draw from them.
+    /// The kinds from which seeds draw their mixes and bursts. Each other kind has its own feature.
     pub(crate) const NAMES: [&'static str; 33] = [
         "partition",
         "one_way",
@@ -400,7 +394,7 @@ impl StoreFault {
     ];
 }
 
-/// A kind of fault that seeds draw, and that is not [basic](StoreFault::is_basic).
+/// A kind of fault that seeds draw by a feature of its own.
 pub(crate) const SHORT_IO: &str = starling_harness::Fault::ShortIo.name();
 
 /// More such kinds: those that break connections while both ends live.

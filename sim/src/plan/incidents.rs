@@ -106,8 +106,8 @@ impl ClusterPlan {
                 (At::Ms(ms), Some((nodes, how, recovery_ms))) if fault.aim.is_none() => {
                     self.part(nodes, *ms, fault.for_ms, how, recovery_ms)
                 }
-                (At::Ms(ms), _) if fault.what.is_basic() => unknown(*ms),
-                (At::Ms(_) | At::On(_), _) => unknown(0),
+                (At::Ms(ms), _) => unknown(*ms),
+                (At::On(_), _) => unknown(0),
             });
         }
         for stop in &self.stops {

@@ -64,7 +64,6 @@ impl ClusterPlan {
     pub fn from_json(text: &str) -> Result<Self, PlanError> {
         let mut plan: Self = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
         plan.guards.events = plan.guards.events.into_iter().map(events::present_name).collect();
-        plan.sort_faults();
         plan.check()?;
         Ok(plan)
     }

@@ -69,7 +69,7 @@ impl ClusterPlan {
     /// The nodes that the last change takes out while they are dead or their disks are full, if
     /// the plan has no other fault, and those last from before the change until healing.
     pub(crate) fn lasting_faults(&self) -> Option<Vec<NodeNo>> {
-        let last = self.changes.last().filter(|_| !self.basic_faults().is_empty())?;
+        let last = self.changes.last().filter(|_| self.has_disturbances())?;
         let node_of = |fault: &PlannedFault| {
             let At::Ms(at_ms) = fault.at else { return None };
             let node = *fault.what.nodes().first()?;
@@ -81,7 +81,7 @@ impl ClusterPlan {
             let lasts = at_ms <= last.at_ms && at_ms + fault.for_ms >= self.length.faults_ms;
             (goes && lasts).then_some(node)
         };
-        self.basic_faults().iter().map(node_of).collect()
+        self.disturbances().map(node_of).collect()
     }
 
     /// The spare nodes that no change and no fault names. They may join without a change to what
@@ -91,9 +91,7 @@ impl ClusterPlan {
         let mut idle = self.node_numbers();
         idle.retain(|node| self.nodes[node.index()].spare && !self.nodes[node.index()].proxy);
         idle.retain(|node| !self.changes.iter().any(|change| change.join.contains(node)));
-        idle.retain(|node| {
-            !self.basic_faults().iter().any(|fault| fault.what.nodes().contains(node))
-        });
+        idle.retain(|node| !self.faults.iter().any(|fault| fault.what.nodes().contains(node)));
         idle
     }
 

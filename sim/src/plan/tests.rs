@@ -16,7 +16,7 @@ fn every_fault_kind_action_and_setting_is_drawn_within_250_seeds() {
     let (mut calm, mut tied, mut strict, mut sizes) = (0, 0, 0, BTreeMap::<usize, u32>::new());
     for seed in 0..250 {
         let plan = ClusterPlan::draw(seed);
-        calm += u32::from(plan.basic_faults().is_empty());
+        calm += u32::from(!plan.has_disturbances());
         *sizes.entry(plan.nodes.len()).or_default() += 1;
         let settings = &plan.settings;
         let drawn = [
@@ -36,14 +36,14 @@ fn every_fault_kind_action_and_setting_is_drawn_within_250_seeds() {
             plan.clients.iter().any(|client| client.batch_max.is_some()),
             plan.clients.iter().any(|client| client.pipeline_max.is_some()),
             !settings.has_anti_entropy(),
-            plan.basic_faults().is_empty() && !settings.is_tight(),
+            !plan.has_disturbances() && !settings.is_tight(),
             plan.founding.is_some(),
             plan.nodes.iter().any(|node| node.spare),
             plan.changes.len() > 1,
             plan.founding.as_ref().is_some_and(|founding| !founding.power_losses.is_empty()),
         ];
         rare.iter_mut().zip(drawn).for_each(|(times, is)| *times += u32::from(is));
-        for fault in plan.basic_faults() {
+        for fault in &plan.faults {
             *kinds.entry(fault.what.name()).or_default() += 1;
             tied += u32::from(matches!(fault.at, At::On(_)));
         }
@@ -55,7 +55,6 @@ fn every_fault_kind_action_and_setting_is_drawn_within_250_seeds() {
     for name in StoreFault::NAMES {
         assert!(kinds.get(name).is_some_and(|times| *times > 8), "{name}: {kinds:?}");
     }
-    assert_eq!(kinds.len(), StoreFault::NAMES.len(), "a fault's name is missing in NAMES");
     assert_eq!(actions.len(), 12, "{actions:?}");
     assert!(calm > 4 && tied > 5 && strict > 1_000, "{calm} calm, {tied} tied, {strict} strict");
     assert!((2..=10).all(|size| sizes.contains_key(&size)), "{sizes:?}");
@@ -81,7 +80,7 @@ fn a_drawn_fault_is_the_same_for_the_harness() {
 #[test]
 fn drawn_faults_fit_their_plan() {
     for seed in 0..300 {
-        let plan = ClusterPlan::draw_basic(seed);
+        let plan = ClusterPlan::draw(seed);
         assert!(plan.settings.replicas as usize <= plan.owners().len(), "seed {seed}");
         for fault in &plan.faults {
             let sorted = |nodes: &[NodeNo]| {
@@ -110,7 +109,7 @@ fn drawn_faults_fit_their_plan() {
 #[test]
 fn a_plan_survives_its_own_text() {
     for seed in 0..50 {
-        let mut plan = ClusterPlan::draw_basic(seed);
+        let mut plan = ClusterPlan::draw(seed);
         plan.about = "why \"it\" is kept".to_owned();
         plan.mutant = (seed % 2 == 0).then(|| "write-answers-one-ack-early".to_owned());
         plan.expect =
@@ -137,7 +136,7 @@ fn faults_of_the_harness_are_checked_like_those_of_the_store() {
 
 #[test]
 fn neighbouring_operations_of_a_client_form_batches() {
-    let mut plan = ClusterPlan::draw_basic(1);
+    let mut plan = ClusterPlan::draw(1);
     (plan.clients[0].batch_max, plan.clients[0].pipeline_max) = (Some(3), None);
     let first = Operation { client: ClientNo(1), after_ms: None, ..plan.operations[0].clone() };
     let at = |at_ms| {
@@ -152,10 +151,10 @@ fn neighbouring_operations_of_a_client_form_batches() {
 
 #[test]
 fn draws_do_not_depend_on_each_other() {
-    let plan = ClusterPlan::draw_basic(3);
-    let again = ClusterPlan::draw_basic(3);
+    let plan = ClusterPlan::draw(3);
+    let again = ClusterPlan::draw(3);
     assert_eq!(plan, again);
-    assert_ne!(ClusterPlan::draw_basic(4).operations, plan.operations);
+    assert_ne!(ClusterPlan::draw(4).operations, plan.operations);
     let mut ids: Vec<u32> = plan.operations.iter().map(|op| op.id).collect();
     ids.sort_unstable();
     assert!(ids.iter().copied().eq(0..ids.len() as u32), "ids number the operations");
@@ -163,7 +162,7 @@ fn draws_do_not_depend_on_each_other() {
 
 #[test]
 fn plans_that_cannot_run_are_refused_by_name() {
-    let plan = ClusterPlan::draw_basic(1);
+    let plan = ClusterPlan::draw(1);
     let refusal = |change: fn(&mut ClusterPlan)| {
         let mut plan = plan.clone();
         change(&mut plan);
@@ -211,7 +210,7 @@ fn plans_that_cannot_run_are_refused_by_name() {
 
 #[test]
 fn a_plan_reads_well() {
-    let mut plan = ClusterPlan::draw_basic(2);
+    let mut plan = ClusterPlan::draw(2);
     plan.operations.truncate(3);
     plan.faults.truncate(3);
     plan.clients.truncate(2);

@@ -353,8 +353,7 @@ mod tests {
             let mut joined = plan.changes.iter().flat_map(|change| &change.join);
             plan.datacenters() == 1 && joined.any(|node| plan.nodes[node.index()].datacenter == 2)
         };
-        let mut plan =
-            (1..1_000).map(ClusterPlan::draw_basic).find(adds_second).expect("such a seed");
+        let mut plan = (1..1_000).map(ClusterPlan::draw).find(adds_second).expect("such a seed");
         assert_eq!(converge_ms(&plan), 3 * period_ms(&plan) + DRAIN_MS);
         plan.changes.clear();
         assert_eq!(converge_ms(&plan), period_ms(&plan) + DRAIN_MS);

@@ -8,6 +8,7 @@ pub(super) mod mixed;
 pub(super) mod neighbor;
 pub(super) mod node;
 pub(super) mod nodes;
+pub(crate) mod process;
 pub(super) mod processes;
 
 use std::collections::BTreeMap;

@@ -64,10 +64,10 @@ use crate::measure::quality::Quality;
 
 use crate::oracle;
 use crate::page::Record;
-use crate::plan::{ClusterPlan, StoreFault};
+use crate::plan::ClusterPlan;
 use crate::report::Measured;
 
-pub use cluster::mixed::Boot;
+pub(crate) use cluster::mixed::Boot;
 use cluster::mixed::Mixed;
 use cluster::node::Starling;
 use cluster::nodes::Nodes;
@@ -77,6 +77,16 @@ use evidence::findings::Findings;
 use evidence::steps::Steps;
 use evidence::{activities, film, observe, removals, samples};
 use workload::Workload;
+
+/// What the harness and a process of either version share. `sim/mixed/main.rs` needs it.
+pub mod interface {
+    pub use super::cluster::mixed::{Boot, Start};
+    pub use super::cluster::nodes::{Gauge, Owners, Question, Trees};
+    pub use super::evidence::exits::{CANNOT_START, Exit};
+    pub use crate::history::{Health, Listed, Ring, View};
+    pub use crate::machine::NodeNo;
+    pub use crate::observed::operator::Placement;
+}
 
 /// Configuration of a simulated node, with the defaults of production. Its clients need no access
 /// tokens, although they are on other machines.
@@ -121,11 +131,8 @@ impl From<subject::Keeping> for Keeping {
 /// run with the verdict `crash`.
 pub(crate) fn run_version(plan: &ClusterPlan, keeping: Keeping, before: Option<&Boot>) -> Finished {
     let Some(before) = before else { return execute(plan, keeping, Arc::new(Starling), None) };
-    let mut plan = ClusterPlan { reseed: plan.reseed.clone(), ..plan.clone().into_basic() };
-    // A restart may be a downgrade, and c791a8d cannot read renewals.
-    plan.operations.retain(|operation| !operation.is_renewal());
-    // c791a8d loses keys when several directories are restored.
-    plan.faults.retain(|fault| !matches!(fault.what, StoreFault::ClusterRestore { .. }));
+    // The last release has no such setting: its requests are sloppy unless they say otherwise.
+    let plan = ClusterPlan { strict_by_default: false, ..plan.clone() };
     execute(&plan, keeping, Arc::new(Mixed::new(plan.seed, Arc::clone(before))), None)
 }
 

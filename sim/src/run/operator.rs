@@ -24,8 +24,8 @@ use super::budget;
 use super::cluster::Cluster;
 use super::cluster::encryption::client;
 use super::cluster::faults::{snapshot_folder, snapshot_name};
-use super::cluster::node;
 use super::cluster::nodes::Question;
+use super::cluster::process;
 use crate::machine::NodeNo;
 
 /// A snapshot that was opened.
@@ -96,7 +96,7 @@ impl Cluster {
 
     /// The id under which `node` runs.
     pub(super) async fn node_id(&self, node: NodeNo) -> Result<NodeId, String> {
-        self.ask(node, Question::Id).await
+        self.ask(node, Question::Id).await.map(NodeId)
     }
 
     /// The operator's machine for the fault at `place`. Ends what it still did.
@@ -126,7 +126,7 @@ async fn open(folder: &Path, keys: &[String]) -> Result<Opened, String> {
     let findings: Vec<String> = report.findings.iter().map(|f| f.what.clone()).collect();
     let engine = Engine::open(folder, "sim", Options::default()).await;
     let engine = engine.map_err(|error| format!("it does not open: {error}"))?;
-    let copies = node::copies(&engine, keys).await;
+    let copies = process::copies(&engine, keys).await;
     let id = engine.identity().node;
     engine.close().await.map_err(|error| format!("it does not close: {error}"))?;
     Ok(Opened { findings: findings.join("; "), id, copies })

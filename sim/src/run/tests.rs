@@ -24,7 +24,7 @@ use starling_world::task;
 
 use crate::events::STEPS;
 use crate::machine::NodeNo;
-use crate::plan::{Action, ClusterPlan, Context, Level, Settings};
+use crate::plan::{Action, ClusterPlan, Context, Level, Settings, StoreFault};
 use starling_harness::report::{Report, Verdict};
 
 use super::cluster::nodes::{Abilities, Gauge, Nodes, Question, Site};
@@ -242,7 +242,24 @@ fn run(plan: &ClusterPlan, bug: Bug) -> Report {
 
 /// The plan of `seed`, without what the one map does not support.
 fn draw(seed: u64) -> ClusterPlan {
-    let mut plan = ClusterPlan::draw_basic(seed);
+    let whole = ClusterPlan::draw(seed);
+    let mut plan = ClusterPlan {
+        version: whole.version,
+        seed,
+        length: whole.length,
+        nodes: whole.nodes,
+        settings: whole.settings,
+        links: whole.links,
+        clients: whole.clients,
+        changes: whole.changes,
+        faults: whole.faults,
+        operations: whole.operations,
+        ..ClusterPlan::default()
+    };
+    // The others need files, routes or names that only Starling's node has.
+    let any_server = &StoreFault::NAMES
+        [..=StoreFault::NAMES.iter().position(|name| *name == "clock_step").unwrap()];
+    plan.faults.retain(|fault| any_server.contains(&fault.what.name()) && fault.aim.is_none());
     plan.settings.last_write.clear();
     plan.settings.tls = false;
     // The map refuses no pair for its size, and no context for its key.

@@ -128,7 +128,7 @@ impl run::Workload for Workload {
     fn begin(&mut self, start_ns: u64) {
         self.terms = Terms::of(&self.plan, start_ns);
         if !self.abilities.tells_steps {
-            // Nodes of an earlier release do not promise today's times.
+            // Only Starling's node promises times.
             (self.terms.deadlines, self.terms.incidents) = Default::default();
         }
         self.cluster.used_keys.begin(start_ns);

@@ -73,7 +73,7 @@ fn the_page_of_a_node_plays_a_film() {
 #[test]
 fn a_reader_sees_the_sentence_and_the_diagram_zooms_and_filters() {
     let Some(browser) = browser::find() else { return };
-    let plan = ClusterPlan::draw_basic(1);
+    let plan = ClusterPlan::draw(1);
     let page = page(&plan, &lost_write(&plan)).replace("</body>", &format!("{READER}</body>"));
     let body = body(&browser, &page);
     let seen: Value = serde_json::from_str(&body).unwrap_or_else(|_| panic!("{body}"));

@@ -14,7 +14,7 @@ pub(super) fn creations(plan: &mut ClusterPlan, die: &mut Die) {
         return;
     }
     let (nodes, last_ms) = (plan.node_numbers(), plan.length.faults_ms.saturating_sub(MARGIN_MS));
-    let faults = plan.basic_faults().iter().filter_map(|fault| match fault.at {
+    let faults = plan.faults.iter().filter_map(|fault| match fault.at {
         At::Ms(at_ms) => Some((at_ms, fault.what.nodes().first().copied())),
         At::On(_) => None,
     });

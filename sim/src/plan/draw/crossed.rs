@@ -13,7 +13,7 @@ impl ClusterPlan {
         self.contract = Some(crate::plan::contract::Contract::Safety);
         for donor in 0..DONORS {
             let seed = Dice::new(self.seed).stream("crossed", 0, donor).within(0, u32::MAX.into());
-            let faults = Self::draw(seed).basic_faults().to_vec();
+            let faults = Self::draw(seed).disturbances().cloned().collect::<Vec<_>>();
             for fault in faults.into_iter().filter(|fault| matches!(fault.at, At::Ms(_))) {
                 self.add_fault(fault.at, fault.for_ms, fault.what);
             }

@@ -44,7 +44,7 @@ pub(super) fn client_options(plan: &mut ClusterPlan, rng: &mut Die) {
 pub(super) fn short_io(plan: &mut ClusterPlan, rng: &mut Die) {
     let what = common::draw::kind(rng, &plan.node_numbers(), 1, SHORT_IO, NodeNo(1));
     let (id, for_ms) = (plan.next_fault_id(), plan.length.faults_ms);
-    plan.insert_fault(PlannedFault { id, at: At::Ms(0), for_ms, what: what.into(), aim: None });
+    plan.faults.push(PlannedFault { id, at: At::Ms(0), for_ms, what: what.into(), aim: None });
 }
 
 /// Nodes keep their default, so the sloppy requests must say that they are. Only batches change
@@ -95,7 +95,7 @@ pub(super) fn replacements(plan: &mut ClusterPlan, rng: &mut Die) {
         let stays_up = |node: &&NodeNo| {
             plan.core().contains(node)
                 && plan.stops.iter().all(|stop| stop.node != **node)
-                && !plan.basic_faults().iter().any(|fault| may_hide(fault, **node))
+                && !plan.faults.iter().any(|fault| may_hide(fault, **node))
         };
         let node = *change.remove.first().or_else(|| change.leave.iter().find(stays_up))?;
         let new = *plan.split(&change.join, plan.nodes[node.index()].datacenter).0.first()?;
@@ -131,7 +131,7 @@ pub(super) fn access(plan: &mut ClusterPlan, rng: &mut Die) {
 /// Draws a series of stops, in a plan without other incidents.
 pub(super) fn stops(plan: &mut ClusterPlan, rng: &mut Die) {
     let is_replacing = |one: &ChangeOption| matches!(one.what, Adjustment::Replace(_));
-    if !plan.basic_faults().is_empty()
+    if !plan.faults.is_empty()
         || !plan.stops.is_empty()
         || plan.change_options.iter().any(is_replacing)
     {

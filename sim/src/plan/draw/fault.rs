@@ -187,7 +187,7 @@ pub(super) fn burnt_datacenter(plan: &mut ClusterPlan, rng: &mut Die) {
 pub(super) fn burst(plan: &mut ClusterPlan, rng: &mut Die) {
     let end_ms = plan.length.faults_ms;
     let mut moments = vec![rng.within(0, end_ms)];
-    for fault in plan.basic_faults() {
+    for fault in &plan.faults {
         if let At::Ms(at_ms) = fault.at {
             // Recovery begins when a fault ends.
             moments.extend([rng.within(at_ms, at_ms + fault.for_ms), at_ms + fault.for_ms]);

@@ -15,8 +15,8 @@ pub(super) fn outages(plan: &mut ClusterPlan, die: &mut Die) {
     let count = die.within(1, most as u64) as usize;
     let kinds = [How::Crash, How::PowerLoss, How::Pause, How::Partition, How::OneWay];
     let kinds = if die.chance(20) { &[How::Partition][..] } else { &kinds };
-    let staying = plan.basic_faults().iter().flat_map(|fault| staying(plan, fault));
-    let last = plan.basic_faults().last().filter(|_| die.chance(50));
+    let staying = plan.faults.iter().flat_map(|fault| staying(plan, fault));
+    let last = plan.faults.last().filter(|_| die.chance(50));
     let others = last.into_iter().flat_map(|fault| fault.what.nodes()).chain(shuffled(die, &nodes));
     let others = others.map(|node| Outage { node, how: die.pick(kinds) });
     let (mut outages, mut owners) = (Vec::<Outage>::new(), plan.owners_after(plan.changes.len()));

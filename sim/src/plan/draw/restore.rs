@@ -37,7 +37,7 @@ pub(super) fn cluster_restore(plan: &mut ClusterPlan, die: &mut Die) {
     let for_ms = RESTORE_MS + nodes.iter().map(|node| node.after_ms).sum::<u64>();
     // Other faults and moves often leave it unknown what each directory holds.
     if die.chance(50) {
-        plan.faults.retain(|fault| !fault.what.is_basic());
+        plan.faults.clear();
         plan.changes.clear();
         plan.change_options.clear();
     }

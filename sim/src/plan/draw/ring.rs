@@ -176,7 +176,7 @@ pub(super) fn adjustment(plan: &mut ClusterPlan, rng: &mut Die) {
 
 /// True if the time of a change can be checked while one fault lasts.
 fn allows_dead_end(plan: &ClusterPlan) -> bool {
-    plan.basic_faults().is_empty() && plan.datacenters() == 1 && !plan.changes_copies()
+    plan.faults.is_empty() && plan.datacenters() == 1 && !plan.changes_copies()
 }
 
 /// Up to three nodes join. One of them or an owner dies for good meanwhile, and is removed.

@@ -69,7 +69,7 @@ pub(super) fn torn_writes(plan: &mut ClusterPlan, rng: &mut Die) {
 /// Nodes die in the middle of what they do for others: a forwarded write, or a collection.
 pub(super) fn interruptions(plan: &mut ClusterPlan, rng: &mut Die) {
     // A collection needs all nodes.
-    let may_collect = plan.basic_faults().is_empty();
+    let may_collect = plan.faults.is_empty();
     let (event, count) = rng.weighted(&[
         (4, (Moment::DOT_MINTED, 8)),
         (may_collect.into(), (Moment::TOMBSTONE_COLLECTED, 2)),
@@ -103,7 +103,7 @@ pub(super) fn aims(plan: &mut ClusterPlan, _: &mut Die) {
         let id = plan.next_fault_id();
         let planned =
             PlannedFault { id, at: fault.at, for_ms: fault.for_ms, what: fault.what.into(), aim };
-        plan.attempt(|plan| plan.insert_fault(planned));
+        plan.attempt(|plan| plan.faults.push(planned));
     }
 }
 
@@ -112,7 +112,7 @@ type Steps = Vec<(&'static [Moment], NodeNo)>;
 
 fn recovery_steps(plan: &ClusterPlan) -> Steps {
     let mut steps = Steps::new();
-    for fault in plan.basic_faults() {
+    for fault in &plan.faults {
         let mut nodes = fault.what.nodes();
         if let StoreFault::ClusterRestore { nodes: all } = &fault.what {
             nodes = all

@@ -323,7 +323,7 @@ mod tests {
 
     #[test]
     fn only_a_write_that_times_out_within_three_wan_round_trips_had_too_little_time() {
-        let mut plan = ClusterPlan::draw_basic(1);
+        let mut plan = ClusterPlan::draw(1);
         plan.clients.clear();
         plan.settings.request_timeout_ms = 600;
         for (delay_us, took_ms, expected) in [

@@ -3,8 +3,7 @@
 //!
 //! Each process of a node is of either version, as the seed says. So every restart may be an
 //! upgrade or a downgrade. When the faults end, the upgrade is finished: all nodes are restarted
-//! with today's version. The first process of n1 is of today's version too, since the harness asks
-//! it where keys live.
+//! with today's version.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -13,18 +12,30 @@ use std::sync::{Arc, Mutex};
 
 use starling::config::Config;
 use starling_world::trace;
+use tokio::sync::mpsc;
 
 use crate::dice::Dice;
 use crate::events;
 use crate::machine::NodeNo;
 
+use super::neighbor;
 use super::node::{Starling, prepare};
-use super::nodes::{Abilities, Nodes, Site};
-use crate::run::evidence::exits::Exit;
+use super::nodes::{Abilities, Nodes, Question, Site};
 use crate::run::lock;
 
 /// Runs one process of a node of another version until it ends. Returns why it ended.
-pub type Boot = Arc<dyn Fn(Config) -> Pin<Box<dyn Future<Output = String> + Send>> + Send + Sync>;
+pub type Boot = Arc<dyn Fn(Start) -> Pin<Box<dyn Future<Output = String> + Send>> + Send + Sync>;
+
+/// What such a process starts with.
+#[derive(Debug)]
+pub struct Start {
+    /// Its settings, as today's version has them.
+    pub config: Config,
+    /// The configured id of the cluster.
+    pub cluster_id: Option<&'static str>,
+    /// The questions of the harness, which it must answer.
+    pub questions: mpsc::UnboundedReceiver<Question>,
+}
 
 /// Makes nodes of both versions.
 pub(crate) struct Mixed {
@@ -53,8 +64,7 @@ impl Mixed {
         let (count, is_last_old) = state.processes.entry(node).or_default();
         *count += 1;
         let mut die = Dice::new(self.seed).stream("version", u64::from(node.0), *count);
-        let is_first_of_all = node == NodeNo(1) && *count == 1;
-        let is_old = !state.is_upgraded && !is_first_of_all && die.chance(50);
+        let is_old = !state.is_upgraded && die.chance(50);
         // A copy of the node elsewhere says nothing about the node.
         if site.elsewhere.is_none() {
             *is_last_old = is_old;
@@ -72,10 +82,9 @@ impl Nodes for Mixed {
         let before = Arc::clone(&self.before);
         Box::pin(async move {
             match prepare(&site).await {
-                // Nothing answers the harness: it asks today's nodes alone.
                 Ok(config) => {
-                    let words = before(config).await;
-                    exit_of_release(&words).with(words)
+                    let cluster_id = neighbor::configured_id(&site.plan);
+                    before(Start { config, cluster_id, questions: site.questions }).await
                 }
                 Err(why) => why,
             }
@@ -83,7 +92,7 @@ impl Nodes for Mixed {
     }
 
     fn abilities(&self) -> Abilities {
-        Abilities { tells_steps: false, ..Starling.abilities() }
+        Starling.abilities()
     }
 
     fn to_be_upgraded(&self) -> Vec<NodeNo> {
@@ -92,18 +101,4 @@ impl Nodes for Mixed {
         let old = state.processes.iter().filter(|(_, (_, is_old))| *is_old);
         old.map(|(node, _)| *node).collect()
     }
-}
-
-/// Why a node of an earlier release has ended. A [`Boot`] returns only words, but those of a
-/// release never change.
-fn exit_of_release(words: &str) -> Exit {
-    let known = [
-        ("asked to stop", Exit::AskedToStop),
-        ("a live process at", Exit::NameTaken),
-        ("up with --lost", Exit::GivenUp),
-        ("is damaged at byte", Exit::Damaged),
-        ("has format version", Exit::Damaged),
-    ];
-    let found = known.into_iter().find(|(part, _)| words.contains(part));
-    found.map_or(Exit::CannotStart, |(_, exit)| exit)
 }

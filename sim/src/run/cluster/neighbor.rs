@@ -21,7 +21,6 @@ use crate::events;
 use crate::machine::NodeNo;
 use crate::plan::ClusterPlan;
 use crate::plan::extras::Neighbor;
-use crate::run::clients::registers;
 
 /// Tells its members from those of the plan.
 const ZONE: &str = "neighbor";

@@ -1,51 +1,33 @@
-//! Runs Starling's own node on a machine of the run.
+//! Configures Starling's own node for a machine of the run.
 
-use std::collections::BTreeSet;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::pin::Pin;
-use std::sync::atomic::Ordering;
 
 use starling::config::{
     Access, Advertise, AntiEntropy, Bucket, Config, Conflicts, Detector, Gossip, Hints, Limits,
     Member, Replication, Ring, Storage, Sync, Timeouts,
 };
-use starling::domain;
-use starling::domain::causality::CausalContext;
-use starling::domain::key::Key;
-use starling::domain::membership;
-use starling::domain::object::Content;
 use starling::domain::quorum;
-use starling::node::Node;
-use starling::service::replica::Intent;
-use starling::storage::Engine;
-use starling_world::{signal, time};
-use tokio::sync::mpsc;
 
-use crate::history::{self, Health, Listed, View};
 use crate::machine::NodeNo;
-use crate::observed::operator::Placement;
 use crate::plan::extras::Names;
 use crate::plan::{self, ClusterPlan, EngineSettings, Level, Settings};
 
 use super::credentials;
 use super::encryption;
 use super::neighbor;
-use super::nodes::{Abilities, Nodes, Question, Site, Trees};
-use super::{HTTP_PORT, RPC_PORT, address};
+use super::nodes::{Abilities, Nodes, Site};
+use super::{HTTP_PORT, RPC_PORT, address, process};
 use crate::run::budget;
 use crate::run::clients::registers;
 use crate::run::default_config;
-use crate::run::evidence::exits::Exit;
+use crate::run::evidence::exits::{CANNOT_START, Exit};
 use crate::run::evidence::film;
-use crate::run::evidence::samples;
 
 /// The name of the cluster.
 pub(crate) const CLUSTER: &str = "sim";
-
-/// How the last words begin if a process has never served.
-const CANNOT_START: &str = "it cannot start";
 
 /// Starling's own node.
 pub(crate) struct Starling;
@@ -57,16 +39,8 @@ impl Nodes for Starling {
                 Ok(config) => config,
                 Err(why) => return why,
             };
-            let node = match Node::start_with_id(config, neighbor::configured_id(&site.plan)).await
-            {
-                Ok(node) => node,
-                Err(error) => {
-                    return Exit::of_start(&error).with(format!("{CANNOT_START}: {error}"));
-                }
-            };
-            let why = serve(&node, site.questions).await;
-            node.stop().await;
-            why
+            process::run(config, neighbor::configured_id(&site.plan), site.questions, film::add)
+                .await
         })
     }
 
@@ -119,22 +93,6 @@ fn use_names(config: &mut Config, plan: &ClusterPlan, names: Names) {
         config.advertise.rpc = SocketAddr::new(ip, RPC_PORT).to_string();
     }
     (config.http, config.rpc) = (format!("0.0.0.0:{HTTP_PORT}"), format!("0.0.0.0:{RPC_PORT}"));
-}
-
-/// Lets the node serve and answers questions of the harness, until the node is asked to stop or
-/// must stop. Returns the reason.
-async fn serve(node: &Node, mut questions: mpsc::UnboundedReceiver<Question>) -> String {
-    let mut stop = std::pin::pin!(signal::shutdown());
-    let mut lost = std::pin::pin!(node.must_stop());
-    loop {
-        tokio::select! {
-            biased;
-            // Signals cannot fail in the simulated world.
-            _ = &mut stop => return Exit::AskedToStop.with("it was asked to stop".to_owned()),
-            lost = &mut lost => return Exit::of_stop(&lost).with(lost.to_string()),
-            Some(question) = questions.recv() => answer(node, question).await,
-        }
-    }
 }
 
 /// The configuration of one node of the plan. Settings that the plan leaves out are as in
@@ -283,193 +241,6 @@ const fn quorum(level: Level) -> quorum::Level {
     }
 }
 
-/// Answers one question of the harness, without using the node's services.
-async fn answer(node: &Node, question: Question) {
-    // An error says that the harness no longer waits.
-    match question {
-        Question::Homes(keys, answer) => {
-            let view = node.view();
-            let homes = |name: &String| {
-                let homes = view.homes(view.partition_of(&key(name)));
-                homes.iter().map(|home| node_no(view.name(home.node))).collect()
-            };
-            answer.send(keys.iter().map(homes).collect()).ok();
-        }
-        Question::View(answer) => {
-            answer.send(view(node)).ok();
-        }
-        Question::Ring { known, keys, answer } => {
-            let view = node.view();
-            let is_newer = view.ring().number().word() > known;
-            answer.send(is_newer.then(|| ring(view.ring(), &keys))).ok();
-        }
-        Question::Owners(answer) => {
-            let placed = |member: &domain::ring::Member| {
-                let zone = member.zone.trim_start_matches('z').parse().unwrap_or(0);
-                (node_no(&member.name), Placement { vnodes: member.vnodes, zone })
-            };
-            let view = node.view();
-            let owners = view.ring().members().iter().filter(|member| member.vnodes > 0);
-            let voters = view.ring().record().voters.iter();
-            let voters = voters.map(|voter| node_no(view.name(voter.node)));
-            answer.send((owners.map(placed).collect(), voters.collect())).ok();
-        }
-        Question::HintsLeft(answer) => {
-            answer.send(hints_left(node)).ok();
-        }
-        Question::InFlight(answer) => {
-            answer.send(node.work_in_flight()).ok();
-        }
-        Question::Gauges(answer) => {
-            film::add(node);
-            answer.send(samples::gauges(node)).ok();
-        }
-        Question::Plant(name, owner, answer) => {
-            plant(node, &key(&name), owner).await;
-            answer.send(()).ok();
-        }
-        Question::LiftHintLimit => node.storage().hint_limit().store(u64::MAX, Ordering::Relaxed),
-        Question::Id(answer) => {
-            answer.send(node.storage().identity().node).ok();
-        }
-        Question::UnverifiedRanges(answer) => {
-            answer.send(!node.app().anti_entropy.unverified().is_empty()).ok();
-        }
-        Question::Trees(answer) => {
-            answer.send(trees(node).await).ok();
-        }
-        Question::Synced(within, answer) => {
-            let synced = time::timeout(within, node.storage().synced()).await;
-            answer.send(matches!(synced, Ok(Ok(())))).ok();
-        }
-        Question::Copies(keys, answer) => {
-            answer.send(copies(&node.storage(), &keys).await).ok();
-        }
-    }
-}
-
-/// Stores a write without replicating it. One that is refused leaves nothing to wait for.
-async fn plant(node: &Node, key: &Key, owner: Option<NodeNo>) {
-    let (seen, content) = (CausalContext::new(), Content::Value("0".into()));
-    let intent = Intent { seen, newest_ms: 0, content, expires_at_ms: None };
-    let minted = match owner {
-        Some(owner) => node.app().replica.write_hinted(key, &intent, &owner.to_string()).await,
-        None => node.app().replica.write(key, &intent).await,
-    };
-    if let Ok(minted) = minted {
-        minted.ticket.durable().await.ok();
-    }
-}
-
-/// The number of hints for each owner. It reads the hints themselves, since the engine's counts
-/// are also what the node delivers by.
-fn hints_left(node: &Node) -> Vec<(NodeNo, u64)> {
-    let (engine, view) = (node.storage(), node.view());
-    let mut names: BTreeSet<String> =
-        engine.hint_owners().iter().map(|row| row.owner.to_string()).collect();
-    for member in view.ring().members() {
-        names.extend([member.name.clone(), format!("@{}", member.datacenter)]);
-    }
-    let mut rows = Vec::new();
-    for name in names {
-        let (mut count, mut page) = (0, engine.hints_of(&name, None, usize::MAX));
-        while let Some(last) = page.last() {
-            count += page.len() as u64;
-            page = engine.hints_of(&name, Some(&last.key), usize::MAX);
-        }
-        rows.extend((count > 0).then(|| (owner(node, &name), count)));
-    }
-    rows
-}
-
-/// The node that hints are for. Those for a whole datacenter are for the first node there.
-fn owner(node: &Node, owner: &str) -> NodeNo {
-    let view = node.view();
-    let Some(datacenter) = owner.strip_prefix('@') else { return node_no(owner) };
-    let first = view.ring().members().iter().find(|member| member.datacenter == datacenter);
-    node_no(first.map_or("n1", |member| &member.name))
-}
-
-/// What a ring says of `keys`.
-fn ring(ring: &domain::ring::Ring, keys: &[String]) -> history::Ring {
-    let holders = |name: &String| {
-        let partition = ring.partition_of(key(name).token());
-        let of_home = |home: &domain::ring::Home| {
-            let nodes = ring.candidates(partition, home.replica).into_iter();
-            nodes.map(|node| node_no(&ring.member(node).name)).collect()
-        };
-        // The order in which nodes are asked changes. The replicas stay the same.
-        let mut homes = ring.homes(partition).to_vec();
-        homes.sort_unstable_by_key(|home| home.replica);
-        homes.iter().map(of_home).collect()
-    };
-    history::Ring {
-        number: ring.number().word(),
-        is_closed: ring.record().is_closed(),
-        owners: ring.record().owners().map(node_no).collect(),
-        holders: keys.iter().map(holders).collect(),
-    }
-}
-
-/// What the node lists of the cluster.
-fn view(node: &Node) -> View {
-    let listed = |view: membership::View| Listed {
-        name: view.info.name.to_string(),
-        health: match view.health {
-            membership::Health::Unknown => Health::Unknown,
-            membership::Health::Up => Health::Up,
-            membership::Health::Suspect => Health::Suspect,
-            membership::Health::Unreachable => Health::Unreachable,
-            membership::Health::Down => Health::Down,
-            membership::Health::Stopped => Health::Stopped,
-        },
-        incarnation: view.incarnation,
-    };
-    let members = node.app().gossip.members().into_iter().map(listed).collect();
-    let own = node_no(&node.app().config.node);
-    View { node: own, members, ring: node.view().ring().digest() }
-}
-
-/// Compares each tree with a scan.
-async fn trees(node: &Node) -> Trees {
-    let (engine, partitions) = (node.storage(), node.app().replica.partitions());
-    let mut found = Trees::default();
-    for partition in partitions.all_held() {
-        match partitions.is_right(&engine, partition).await {
-            Ok(Some(true)) => {}
-            Ok(Some(false)) => found.wrong.push(partition),
-            // What cannot be read now is read later.
-            Ok(None) | Err(_) => found.unready += 1,
-        }
-    }
-    found
-}
-
-/// What `engine` holds for each of `keys`, encoded.
-pub(crate) async fn copies(engine: &Engine, keys: &[String]) -> Vec<Option<Vec<u8>>> {
-    let mut copies = Vec::with_capacity(keys.len());
-    for name in keys {
-        copies.push(copy(engine, &key(name)).await);
-    }
-    copies
-}
-
-async fn copy(engine: &Engine, key: &Key) -> Option<Vec<u8>> {
-    let object = engine.local_copy(key).await.ok()?.into_unchecked()?;
-    let mut bytes = Vec::new();
-    object.encode(&mut bytes);
-    Some(bytes)
-}
-
-fn key(name: &str) -> Key {
-    let (bucket, name) = name.split_once('/').expect("a plan's keys hold a slash");
-    Key::new(bucket, name).expect("a plan's keys are valid")
-}
-
-pub(crate) fn node_no(name: &str) -> NodeNo {
-    NodeNo::try_from(name.to_owned()).expect("members are named like the plan's nodes")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -478,8 +249,7 @@ mod tests {
     /// node. A new setting does not compile here until it has a value.
     #[test]
     fn each_setting_of_a_plan_reaches_the_node() {
-        let mut plan = ClusterPlan::draw_basic(1);
-        plan.founding = None;
+        let mut plan = ClusterPlan::from_json(include_str!("../canonical.json")).unwrap();
         plan.nodes = [1, 2, 3].map(|zone| plan::NodePlan { zone, ..plan.nodes[0] }).into();
         plan.settings = Settings {
             tls: true,

@@ -6,7 +6,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use starling::domain::causality::NodeId;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::history::{Ring, View};
@@ -41,7 +40,7 @@ pub(crate) struct Abilities {
     pub(crate) heals: bool,
     /// Nodes join and leave the ring.
     pub(crate) changes_ring: bool,
-    /// All nodes note their steps, as the oracle wants them. Those of an older version may not.
+    /// All nodes note their steps, as the oracle wants them.
     pub(crate) tells_steps: bool,
 }
 
@@ -60,7 +59,8 @@ pub(crate) struct Site {
 }
 
 /// A question of the harness to a node, past its services.
-pub(crate) enum Question {
+#[derive(Debug)]
+pub enum Question {
     /// The home replicas of each of these keys, primary first.
     Homes(Vec<String>, oneshot::Sender<Vec<Vec<NodeNo>>>),
     /// What the node holds for each of these keys, encoded.
@@ -73,7 +73,7 @@ pub(crate) enum Question {
     /// Lets this process keep any amount of hints.
     LiftHintLimit,
     /// The id of the node.
-    Id(oneshot::Sender<NodeId>),
+    Id(oneshot::Sender<u64>),
     /// Is some of what it holds unverified? Only for nodes that heal.
     UnverifiedRanges(oneshot::Sender<bool>),
     /// How do its trees compare with its data? Only for nodes that heal.
@@ -101,22 +101,23 @@ pub(crate) enum Question {
 
 /// How the trees of a node compare with its data.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Trees {
+pub struct Trees {
     /// The number of trees that are not built yet.
-    pub(crate) unready: u64,
+    pub unready: u64,
     /// The partitions whose trees differ from those of a scan.
-    pub(crate) wrong: Vec<u32>,
+    pub wrong: Vec<u32>,
 }
 
 /// One reading of a gauge.
-pub(crate) struct Gauge {
+#[derive(Debug)]
+pub struct Gauge {
     /// The name of the gauge, with its unit.
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// The reading.
-    pub(crate) value: u64,
+    pub value: u64,
     /// The bound.
-    pub(crate) bound: u64,
+    pub bound: u64,
 }
 
 /// The storage nodes of a ring, and its voters.
-pub(crate) type Owners = (Vec<(NodeNo, Placement)>, Vec<NodeNo>);
+pub type Owners = (Vec<(NodeNo, Placement)>, Vec<NodeNo>);

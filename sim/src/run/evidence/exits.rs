@@ -4,8 +4,6 @@
 
 use std::collections::BTreeMap;
 
-use starling::node::{MustStop, StartError};
-use starling::storage::OpenError;
 use starling_world::process::{MachineId, ProcessId};
 use starling_world::{machine, trace};
 
@@ -20,12 +18,17 @@ const NAME_AWAITED_NS: u64 = 4_500_000_000;
 /// The 35 s after which a lookup times out, by the same clock.
 const LOOKUP_TIMEOUT_NS: u64 = 31_500_000_000;
 
+/// How the last words begin if a process has never served.
+pub const CANNOT_START: &str = "it cannot start";
+
 /// Why a process ends by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Exit {
+pub enum Exit {
+    /// It got a signal.
     AskedToStop,
     /// Another live process has its name.
     NameTaken,
+    /// An operator has declared it lost.
     GivenUp,
     /// It refuses its directory, and names a file.
     Damaged,
@@ -36,29 +39,8 @@ pub(crate) enum Exit {
 }
 
 impl Exit {
-    pub(crate) fn of_start(error: &StartError) -> Self {
-        if let StartError::Storage { source, .. } = error
-            && matches!(source, OpenError::Damaged { .. } | OpenError::Version { .. })
-        {
-            Self::Damaged
-        } else if matches!(error, StartError::NameTaken { .. }) {
-            Self::NameTaken
-        } else if matches!(error, StartError::Listen { .. }) {
-            Self::NoAddress
-        } else {
-            Self::CannotStart
-        }
-    }
-
-    pub(crate) fn of_stop(reason: &MustStop) -> Self {
-        match reason {
-            MustStop::NameLost { .. } => Self::NameTaken,
-            MustStop::GivenUp { .. } => Self::GivenUp,
-        }
-    }
-
     /// Records this for the calling process, and returns its last `words`.
-    pub(crate) fn with(self, words: String) -> String {
+    pub fn with(self, words: String) -> String {
         trace::add(ProcessEnding { why: self as u64 }.pack());
         words
     }

@@ -24,7 +24,7 @@ pub(crate) fn kinds() -> Vec<&'static str> {
 
 /// Adds all parts to `observed`, whose public evidence is complete.
 pub(crate) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {
-    // Runs with an earlier release have no steps. Its nodes do not promise today's bounds.
+    // The simple store of tests notes no steps, and promises no bounds.
     if !observed.steps.is_empty() {
         network::read(plan, trace, observed);
     }

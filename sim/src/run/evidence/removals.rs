@@ -19,7 +19,7 @@ use crate::history::Evidence;
 use crate::history::{Disturbance, Effect, Removed};
 use crate::machine::NodeNo;
 use crate::observed::removals::RemovalList;
-use crate::run::cluster::node::node_no;
+use crate::run::cluster::process::node_no;
 use crate::run::lock;
 
 const RING_FILE: &str = "/data/ring";

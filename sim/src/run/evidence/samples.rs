@@ -1,4 +1,4 @@
-//! The gauges that point 12 judges: those of nodes, and the siblings that clients heard of.
+//! The gauges that the invariant `bounds` judges: those of nodes, and the siblings that clients heard of.
 //!
 //! | gauge | bound |
 //! |---|---|
@@ -14,58 +14,10 @@
 //! | `siblings_after_write`, from the history | `limits.siblings` |
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
-
-use starling::domain::object::DOT_BYTES;
-use starling::domain::object::pruning::YOUNG_MAX;
-use starling::domain::ring::NodeIndex as RingIndex;
-use starling::http::body_memory::ALWAYS_GRANTED_BYTES;
-use starling::http::server::EXTRA_CONNECTIONS;
-use starling::node::Node;
-use starling::{rpc, storage};
 
 use crate::history::{History, KeyIndex, Outcome, Sample};
 use crate::machine::NodeNo;
 use crate::plan::ClusterPlan;
-
-use crate::run::cluster::nodes::Gauge;
-
-/// Reads the gauges of `node`.
-pub(crate) fn gauges(node: &Node) -> Vec<Gauge> {
-    let (stats, app) = (node.storage().stats(), node.app());
-    let (limits, rpc) = (&app.config.limits, rpc::Options::default());
-    let view = node.view();
-    let members = (0..view.ring().members().len() as u16).map(RingIndex);
-    let peers = members.filter_map(|at| view.peer(at));
-    let (mut calls, mut bytes) = (0, 0);
-    for status in peers.map(rpc::Peer::status) {
-        calls = calls.max(status.in_flight);
-        bytes = bytes.max(status.queued_bytes);
-    }
-    let gauge = |name, value, bound| Gauge { name, value, bound };
-    let count = |name, value, bound| gauge(name, value as u64, bound as u64);
-    // Each memtable may hold one object more than fits: its siblings, and the actors of its
-    // context. A renewed actor is there twice.
-    let actors_max = limits.vector_actors + YOUNG_MAX + limits.siblings;
-    let object_max = (limits.siblings * limits.pair_bytes + 2 * actors_max * DOT_BYTES) as u64;
-    let memtables_max = app.config.storage.memtable_bytes * 13 / 4 + 3 * object_max;
-    let is_lifted = node.storage().hint_limit().load(Ordering::Relaxed) == u64::MAX;
-    let hints_max = if is_lifted { u64::MAX } else { app.config.hints.bytes_max };
-    let pending_max = storage::Options::default().pending_bytes_max as u64;
-    let connections_max = limits.connections + EXTRA_CONNECTIONS;
-    let bodies_max = limits.body_bytes + connections_max * ALWAYS_GRANTED_BYTES;
-    vec![
-        gauge("memtable_bytes", stats.memtable_bytes, memtables_max),
-        gauge("hint_bytes", stats.hint_bytes - stats.written_since_bytes, hints_max),
-        gauge("own_hint_bytes", stats.written_since_bytes, hints_max),
-        gauge("log_pending_bytes", stats.pending_bytes, pending_max),
-        count("http_connections", node.http_connections(), connections_max),
-        count("http_body_bytes", app.body_memory.used(), bodies_max),
-        count("http_requests_in_flight", app.in_flight(), limits.requests_in_flight),
-        count("rpc_in_flight", calls, rpc.in_flight_max),
-        count("rpc_queued_bytes", bytes, limits.peer_queue_bytes + rpc.payload_bytes_max),
-    ]
-}
 
 /// For each node, the ack that reports the most siblings. A coordinator refuses a write at the
 /// limit, so no ack may report more. One may that was given for a lost coordinator: it counts what

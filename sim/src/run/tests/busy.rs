@@ -15,7 +15,7 @@ const CLIENTS: u32 = 8;
 /// Three nodes get a fourth, and one of them leaves. Each of the 16 partitions is written some 60
 /// times a second, so two copies of it are hardly ever equal.
 fn plan() -> ClusterPlan {
-    let mut plan = ClusterPlan::draw_basic(0);
+    let mut plan = super::canonical_plan();
     plan.length = Length { faults_ms: SECONDS * 1_000, total_ms: SECONDS * 2_000 };
     let node = NodePlan { zone: 1, datacenter: 1, drift_ppm: 0, proxy: false, spare: false };
     let spare = NodePlan { spare: true, ..node.clone() };

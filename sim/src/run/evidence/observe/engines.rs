@@ -9,7 +9,7 @@ use crate::observed::engines::{Entry, Step};
 use crate::plan::ClusterPlan;
 
 pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {
-    // Nodes of an earlier release do not tell what they write.
+    // The simple store of tests does not tell what it writes.
     if observed.steps.is_empty() {
         return;
     }

@@ -210,7 +210,7 @@ mod tests {
             evidence.disturbances.iter().filter_map(|d| d.fault.broken_link()).collect()
         };
         assert_eq!(bad_links(&plan), [(NodeNo(1).into(), NodeNo(2).into())].into());
-        plan.faults.retain(|fault| !fault.what.is_basic());
+        plan.faults.retain(|fault| fault.what.name() == "new_address");
         plan.faults[0].for_ms = 15_000;
         assert_eq!(bad_links(&plan), [].into());
     }
@@ -219,7 +219,7 @@ mod tests {
     fn a_wrong_mtu_excuses_only_the_traffic_that_it_has_dropped() {
         let file = include_str!("../../../../../seeds/may-stop-behind-a-wrong-mtu.json");
         let mut plan = ClusterPlan::from_json(file).unwrap();
-        let first = plan.basic_faults().len();
+        let first = plan.faults.iter().position(|one| one.what.name() == "mtu_black_hole").unwrap();
         for (bytes, drops_values, drops_gossip) in
             [(100_000, false, false), (1_400, true, false), (10, true, true)]
         {
@@ -242,7 +242,7 @@ mod tests {
         let mut plan = ClusterPlan::from_json(file).unwrap();
         let reset = r#"{"connection_reset":{"node":"n1","clients":false,"share_ppm":0}}"#;
         let reset: StoreFault = serde_json::from_str(reset).unwrap();
-        let first = plan.basic_faults().len();
+        let first = plan.faults.iter().position(|one| one.what.name() == "idle_drop").unwrap();
         for (what, expected_ms) in [(plan.faults[first].what.clone(), 8_500), (reset, 3_500)] {
             plan.faults[first].what = what;
             let run = run_version(&plan, Keeping::Nothing, None);

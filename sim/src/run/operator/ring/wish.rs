@@ -153,7 +153,7 @@ mod tests {
 
     /// Five storage nodes in the first datacenter, and a spare in each of these `datacenters`.
     fn with_spares(datacenters: &[u32]) -> ClusterPlan {
-        let mut plan = ClusterPlan::draw_basic(1);
+        let mut plan = ClusterPlan::draw(1);
         let owner = NodePlan { zone: 1, datacenter: 1, drift_ppm: 0, proxy: false, spare: false };
         plan.nodes = vec![owner.clone(); 5];
         for datacenter in datacenters {
