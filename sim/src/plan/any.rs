@@ -89,10 +89,6 @@ impl Plan for AnyPlan {
         self.cluster().map(Plan::operations).unwrap_or_default()
     }
 
-    fn has_linux_tcp(&self) -> bool {
-        self.cluster().is_some_and(Plan::has_linux_tcp)
-    }
-
     fn reseeds(&self) -> Option<&[Reseed]> {
         self.cluster()?.reseeds()
     }

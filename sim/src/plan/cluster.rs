@@ -1,7 +1,7 @@
 //! The plan of a run with a whole cluster.
 
 use serde::{Deserialize, Serialize};
-use starling_harness::plan::{Guards, Reseed};
+use starling_harness::plan::{Guards, RemovedSwitch, Reseed};
 
 use super::access::Access;
 use super::contract::Contract;
@@ -97,9 +97,8 @@ pub struct ClusterPlan {
     /// An operator asks for the status and `may-stop` with this pause, and stops no node.
     #[serde(default)]
     pub(crate) inspect_every_ms: Option<u64>,
-    /// TCP has the rules of Linux for delayed acks and TIME_WAIT.
-    #[serde(default)]
-    pub(crate) linux_tcp: bool,
+    #[serde(default, skip_serializing)]
+    pub(crate) linux_tcp: RemovedSwitch,
     /// Configs have names in place of addresses.
     #[serde(default)]
     pub(crate) names: Option<Names>,

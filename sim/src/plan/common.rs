@@ -39,10 +39,6 @@ impl common::Plan for ClusterPlan {
         self.outage_faults().iter().map(PlannedFault::common).collect()
     }
 
-    fn has_linux_tcp(&self) -> bool {
-        self.linux_tcp
-    }
-
     fn reseeds(&self) -> Option<&[common::Reseed]> {
         Some(&self.reseed)
     }

@@ -147,7 +147,6 @@ const FEATURES: &[Feature] = features! {
     100 Setup     extras::client_options,
      25 Setup     extras::short_io,
      20 Faults    fault::middleboxes,
-    100 Setup     extras::linux_tcp,
      40 Setup     addresses::names,
      30 Faults    addresses::moves,
      30 Faults    addresses::dns,

@@ -41,9 +41,7 @@ pub(super) fn check_preamble(
     header: &Header,
     rare: &[String],
 ) -> Result<(), PlanError> {
-    if version != super::VERSION {
-        return Err(PlanError::Version(version));
-    }
+    starling_harness::plan::check_version(version)?;
     let names = header.mutant.iter().chain(&header.guards.mutant);
     for name in names.flat_map(|names| names.split(',')) {
         mutants::find(name).map_err(PlanError::Contradiction)?;
@@ -65,6 +63,7 @@ impl ClusterPlan {
         let mut plan: Self = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
         plan.guards.events = plan.guards.events.into_iter().map(events::present_name).collect();
         plan.check()?;
+        plan.version = super::VERSION;
         Ok(plan)
     }
 

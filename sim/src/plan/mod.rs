@@ -51,7 +51,7 @@ pub use restore::{Comeback, Directory, TableDamage};
 pub use ring::RingChange;
 pub use starling_harness::plan::{At, Expect, Length, Link, Links, PlanError, Trigger};
 
-/// The version of the format. Files of another version are refused.
+/// The version of the format that this build writes.
 pub const VERSION: u32 = starling_harness::plan::VERSION;
 
 /// The longest period of anti-entropy that a node accepts, a day: no exchange is due within a run.

@@ -168,7 +168,7 @@ fn plans_that_cannot_run_are_refused_by_name() {
         change(&mut plan);
         ClusterPlan::from_json(&plan.to_json()).unwrap_err().to_string()
     };
-    insta::assert_snapshot!(refusal(|p| p.version = 9), @"plan has version 9, this build reads version 1: draw it again from its seed");
+    insta::assert_snapshot!(refusal(|p| p.version = 9), @"plan has version 9, this build reads up to 2: draw it again from its seed");
     insta::assert_snapshot!(refusal(|p| p.operations[0].node = NodeNo(9)), @"plan cannot run: there is no node n9");
     insta::assert_snapshot!(refusal(|p| p.operations[0].client = ClientNo(9)), @"plan cannot run: there is no client c9");
     insta::assert_snapshot!(refusal(|p| p.operations[0].key = "k".into()), @r#"plan cannot run: key "k" is not of the form bucket/key"#);

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use starling_sim::plan::ClusterPlan;
-use starling_tests::keeps;
+use starling_tests::keeps_plan;
 
 use super::{sim, text};
 
@@ -22,7 +22,7 @@ fn released_plans_are_read_whole_and_pass() {
             let file = file.unwrap().path();
             let old = fs::read_to_string(&file).unwrap();
             let new = ClusterPlan::from_json(&old).unwrap().to_json();
-            assert!(keeps(&old.parse().unwrap(), &new.parse().unwrap()), "{}", file.display());
+            assert!(keeps_plan(&old.parse().unwrap(), &new.parse().unwrap()), "{}", file.display());
             if cfg!(madsim) {
                 let output = sim(&["replay"]).arg(&file).output().unwrap();
                 assert!(output.status.success(), "{}: {}", file.display(), text(&output));

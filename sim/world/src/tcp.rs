@@ -54,11 +54,3 @@ pub fn set(spec: TcpSpec) {
 pub fn set_short_io(share: f64) {
     world::with(|w| w.net.tcp.short_io = share);
 }
-
-/// With false, the world runs as it did for plans without `linux_tcp`: no ack is delayed, TIME_WAIT
-/// has simpler rules, and a process that [puts off](crate::system::defer_kills) its death keeps its
-/// sockets until then.
-#[doc(hidden)]
-pub fn set_linux_rules(are_on: bool) {
-    world::with(|w| w.net.has_linux_rules = are_on);
-}

@@ -33,6 +33,12 @@ impl<S: Subject> Cli<'_, S> {
             return self.replay_folder(path, arguments);
         }
         let mut plan = self.plan_of(what)?;
+        // A seed has no file.
+        if let Ok(text) = std::fs::read_to_string(what)
+            && let Some(notice) = crate::plan::format::notice_of_rules(&text)
+        {
+            output::line(&format!("note       {notice}"));
+        }
         if let Some(name) = mutant {
             self.check_mutants(name)?;
             plan = plan.with(|header| header.mutant = Some(name.clone()));

@@ -10,6 +10,7 @@ pub(crate) mod aim;
 pub(crate) mod date;
 pub mod draw;
 pub(crate) mod fault;
+pub(crate) mod format;
 mod kinds;
 pub(crate) mod rows;
 pub(crate) mod step;
@@ -25,8 +26,7 @@ use crate::machine::{ClientNo, NodeNo};
 pub use fault::Field;
 pub use fault::{At, Cause, Fault, FaultKind, Trigger};
 
-/// The version of the format. Files of another version are refused.
-pub const VERSION: u32 = 1;
+pub use format::{RemovedSwitch, VERSION, check_version};
 
 /// The latest edition of the decoders that name the steps of a plan.
 pub(crate) const DECODERS: u8 = 1;
@@ -74,13 +74,6 @@ pub trait Plan: Clone + PartialEq {
     #[doc(hidden)]
     fn date_ms(&self) -> Option<u64> {
         None
-    }
-
-    /// True if TCP has the rules of Linux for delayed acks and TIME_WAIT. Plans that were saved
-    /// without them keep their runs.
-    #[doc(hidden)]
-    fn has_linux_tcp(&self) -> bool {
-        false
     }
 
     /// The list `reseed` of its file. `None`: it has no such field.
@@ -307,9 +300,7 @@ pub enum PlanError {
     #[error("not a plan: {0}")]
     Shape(#[from] serde_json::Error),
     /// Of a version that this build does not know.
-    #[error(
-        "plan has version {0}, this build reads version {VERSION}: draw it again from its seed"
-    )]
+    #[error("plan has version {0}, this build reads up to {VERSION}: draw it again from its seed")]
     Version(u32),
     /// The plan contradicts itself.
     #[error("plan cannot run: {0}")]

@@ -208,13 +208,11 @@ pub(crate) fn run_with<W: Workload>(
     };
     let wall_start_ms = plan.date_ms().unwrap_or(WALL_START_MS);
     let config = Config { seed: header.seed, wall_start_ms, keep_trace };
-    let has_linux_tcp = plan.has_linux_tcp();
     let reached: Arc<Mutex<Reached>> = Arc::default();
     let inside = (stage.clone(), Course::of(plan), Arc::clone(&reached));
     let finished = starling_world::try_run(config, async move {
         let (stage, course, reached) = inside;
         starling_world::system::begin_later(lead_ms);
-        starling_world::tcp::set_linux_rules(has_linux_tcp);
         if let Some(mutant) = header.mutant {
             starling_world::mutant::switch_on(mutant.leak());
         } else if keeping == Keeping::Mutants {

@@ -38,14 +38,13 @@ fn sim(next_seconds: u64, describe: impl FnOnce(&mut Role) -> &mut Role) -> Sim 
 }
 
 /// Runs a plan of 20 s in which each of `faults` begins at 19 s.
-fn run(sim: &Sim, faults: &[Value], awaits_ready: bool) -> Report {
+fn run(sim: &Sim, faults: &[Value]) -> Report {
     let mut plan: Value = serde_json::from_str(&sim.draw(1).to_json()).unwrap();
     plan["length"] = json!({ "faults_ms": 20_000, "total_ms": 20_000 });
     plan["faults"] = (0..)
         .zip(faults)
         .map(|(id, what)| json!({ "id": id, "at": { "ms": 19_000 }, "for_ms": 900, "what": what }))
         .collect();
-    plan.as_object_mut().unwrap().retain(|key, _| awaits_ready || key != "awaits_ready");
     sim.run(&sim.read(&plan.to_string()).unwrap(), Keeping::Nothing).0
 }
 
@@ -54,24 +53,23 @@ fn deploy(kind: &str) -> [Value; 1] {
 }
 
 #[test]
-fn a_deploy_waits_for_each_node_unless_its_plan_goes_by_the_clock() {
+fn a_deploy_waits_for_each_node() {
     let (sim, restart) = (sim(3, |role| role), deploy("rolling_restart"));
-    let report = run(&sim, &restart, true);
+    let report = run(&sim, &restart);
     assert_eq!((report.verdict, report.events["process_stop_asked"]), (Verdict::Ok, 3));
-    assert_eq!(run(&sim, &restart, false).verdict, Verdict::Safety);
 }
 
 #[test]
 fn after_the_faults_each_node_has_the_usual_time_to_get_ready() {
-    let report = run(&sim(29, |role| role), &deploy("rollback"), true);
+    let report = run(&sim(29, |role| role), &deploy("rollback"));
     assert_eq!((report.verdict, report.events["node_rolled_back"]), (Verdict::Ok, 3));
-    let late = run(&sim(31, |role| role), &deploy("upgrade"), true);
+    let late = run(&sim(31, |role| role), &deploy("upgrade"));
     assert!(late.explanation().contains("is not ready in time"), "{}", late.explanation());
 }
 
 #[test]
 fn a_deploy_kills_a_node_that_does_not_stop() {
-    let report = run(&sim(3, Role::stops_itself), &deploy("rolling_restart"), true);
+    let report = run(&sim(3, Role::stops_itself), &deploy("rolling_restart"));
     assert_eq!((report.verdict, report.events["process_kill"]), (Verdict::Ok, 3));
 }
 
@@ -98,7 +96,6 @@ fn a_fault_of_links_counts_for_one_of_its_ends() {
             json!({ "pause": { "node": "n1" } }),
             json!({ "crash": { "node": "n3" } }),
         ],
-        true,
     );
     assert_eq!(Vec::from_iter(report.faults.keys()), ["crash", "partition", "slow_link"]);
     assert_eq!(report.events["not_injected:pause:max_failing"], 1);

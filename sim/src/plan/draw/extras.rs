@@ -56,10 +56,6 @@ pub(super) fn strict_by_default(plan: &mut ClusterPlan, _: &mut Die) {
     }
 }
 
-pub(super) fn linux_tcp(plan: &mut ClusterPlan, _: &mut Die) {
-    plan.linux_tcp = true;
-}
-
 /// The nodes of the first change join by themselves. They may leave, and then do so again.
 pub(super) fn autojoin(plan: &mut ClusterPlan, rng: &mut Die) {
     let Some(first) = plan.changes.first().cloned() else { return };

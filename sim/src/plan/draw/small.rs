@@ -289,7 +289,6 @@ fn small_cluster(seed: u64, die: &mut Die) -> ClusterPlan {
     cluster::fit_knobs(&mut plan, die);
     plan.clients[0].patience_ms = plan.settings.request_timeout_ms;
     plan.contract = Some(Contract::Availability);
-    plan.linux_tcp = true;
     plan
 }
 

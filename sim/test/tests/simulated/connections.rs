@@ -49,10 +49,11 @@ fn a_request_is_sent_again_if_its_delayed_ack_is_lost_with_the_power() {
         let Some(project) = peers(&format!("trusted: {trusted}")) else { return };
         let mut plan = cut_power_in_a_request(&project, 1);
         project.expect(REPLAY, 0, &["tcp_retransmit", "tcp_reset"]);
-        // A plan from before these rules runs as it did.
-        plan.as_object_mut().unwrap().remove("linux_tcp").unwrap();
+        // A plan of the first format runs by the same rules.
+        plan["version"] = 1.into();
+        plan["linux_tcp"] = false.into();
         project.write("plan.json", &plan.to_string());
-        project.expect(REPLAY, 1, &["[goes-on]"]);
+        project.expect(REPLAY, 0, &["runs by today's rules", "tcp_retransmit"]);
     }
 }
 

@@ -98,7 +98,7 @@ fn a_fault_may_lose_all_before_a_selector_has_matched_but_not_three_times() {
         }
         let link = json!({ "delay_min_us": 200, "delay_max_us": 200 });
         let plan = json!({
-            "version": 1, "seed": 1, "awaits_ready": true,
+            "version": 2, "seed": 1,
             "length": { "faults_ms": 20_000, "total_ms": 20_000 },
             "nodes": [{ "role": "app", "zone": 1 }],
             "links": { "within_zone": link, "across_zones": link, "clients": link },

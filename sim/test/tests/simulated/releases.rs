@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use starling_tests::{keeps, needs};
+use starling_tests::{keeps_plan, needs};
 
 use super::Project;
 
@@ -52,7 +52,7 @@ fn saved_plans_are_read_whole_and_keep_their_verdicts() {
                 assert!(new.contains("not the plan's"), "{new}");
                 read["images"] = recorded.clone();
             }
-            assert!(keeps(&old, &read), "{new}");
+            assert!(keeps_plan(&old, &read), "{new}");
             assert_eq!(old["expect"]["verdict"], "safety");
             // The report shows that a fault has met its aim or its step.
             let hit = if text.contains("\"aim\"") { "aimed:" } else { "\n  power_loss " };

@@ -49,11 +49,8 @@ fn a_narrow_link_does_not_fail_the_last_read_of_a_large_set() {
     let mut plan: serde_json::Value = text.parse().unwrap();
     plan["operations"].as_array_mut().unwrap().retain(|one| one["op"].get("add").is_some());
     plan["links"]["clients"]["bandwidth_bytes_per_s"] = 500.into();
-    for (is_wide, code, words) in [(true, 0, "all ok"), (false, 2, "no response within 5s")] {
-        plan["wide_last_links"] = is_wide.into();
-        project.write("plan.json", &plan.to_string());
-        project.expect("replay 'my app/plan.json'", code, &[words]);
-    }
+    project.write("plan.json", &plan.to_string());
+    project.expect("replay 'my app/plan.json'", 0, &["all ok"]);
 }
 
 #[test]

@@ -24,8 +24,6 @@ use crate::world::{Scheduled, World};
 /// All sockets of all machines.
 pub(crate) struct Net {
     pub(crate) tcp: TcpSpec,
-    /// See [`set_linux_rules`](crate::tcp::set_linux_rules).
-    pub(crate) has_linux_rules: bool,
     pub(crate) has_carried_datagrams: bool,
     pub(crate) by_ip: BTreeMap<IpAddr, MachineId>,
     /// The addresses that machines have left, each with the first one that had it.
@@ -60,7 +58,6 @@ impl Net {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
             tcp: TcpSpec::default(),
-            has_linux_rules: true,
             has_carried_datagrams: false,
             by_ip: BTreeMap::new(),
             former_ips: BTreeMap::new(),

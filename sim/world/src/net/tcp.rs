@@ -282,7 +282,7 @@ impl World {
             return;
         }
         let copy = Segment { seq: segment.seq, data: segment.data.clone(), fin: segment.fin };
-        if self.net.has_linux_rules && from != to {
+        if from != to {
             c.delayed_ack.receive(copy.clone(), c.incoming.is_next(&segment), now);
         }
         if c.incoming.accept(segment) {

@@ -51,22 +51,14 @@ impl Connection {
 impl World {
     /// Notes that this end is about to send its FIN.
     pub(super) fn note_closing(&mut self, id: ConnId) {
-        let now = self.now();
         let Some(c) = self.net.connections.get_mut(id) else { return };
         c.has_closed_first = !c.incoming.fin;
-        let host = &mut self.net.hosts[c.here.0 as usize];
-        // Without the rules of Linux, TIME_WAIT begins here, and only for accepted connections.
-        if !self.net.has_linux_rules && c.has_closed_first && !host.active.contains(&c.local.port())
-        {
-            let wait = TimeWait { until_ns: now + TIME_WAIT_NS, hold: Hold::Shared };
-            host.time_waits.insert((c.local.port(), c.local.ip()), wait);
-        }
     }
 
     /// Begins the TIME_WAIT of an end that has just been removed, if it has one.
     pub(super) fn begin_time_wait(&mut self, c: &Connection) {
         let is_orderly = c.state == State::Established && c.is_finished();
-        if self.net.has_linux_rules && is_orderly && c.has_closed_first && c.hold != Hold::Nothing {
+        if is_orderly && c.has_closed_first && c.hold != Hold::Nothing {
             let wait = TimeWait { until_ns: self.now() + TIME_WAIT_NS, hold: c.hold };
             self.net.host(c.here).time_waits.insert((c.local.port(), c.local.ip()), wait);
         }
@@ -82,16 +74,11 @@ impl World {
             }
         }
         let holds = |c: &Connection| {
-            if c.here != machine || !is_at(c.local.port(), c.local.ip()) {
-                false
-            } else if self.net.has_linux_rules {
-                let is_gone = c.state == State::Broken || c.is_finished() && !c.has_closed_first;
-                !is_gone && c.hold.blocks(reuse)
-            } else {
-                let is_accepted = host.passive.contains_key(&(c.local.port(), c.remote));
-                let is_open = c.state == State::Established && !c.incoming.fin;
-                is_accepted && is_open && reuse == Reuse::Nothing
-            }
+            let is_gone = c.state == State::Broken || c.is_finished() && !c.has_closed_first;
+            c.here == machine
+                && is_at(c.local.port(), c.local.ip())
+                && !is_gone
+                && c.hold.blocks(reuse)
         };
         !self.net.connections.ids_where(holds).is_empty()
     }

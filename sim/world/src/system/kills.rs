@@ -31,7 +31,7 @@ impl World {
     /// its files.
     pub(crate) fn seeming_death(&self, machine: MachineId) -> Option<Death> {
         let process = self.machines[machine.0 as usize].process.as_ref()?;
-        process.kills.owed.filter(|_| self.net.has_linux_rules)
+        process.kills.owed
     }
 
     fn take_sockets_of_dying(&mut self, machine: MachineId) {

@@ -15,7 +15,7 @@ use self::script::{JobRun, LastOperation, Node, Operation, Script, Testing};
 use crate::dice::{Dice, Die};
 use crate::machine::ClientNo;
 use crate::plan::draw::{self, Size};
-use crate::plan::{At, DECODERS, Guards, Length, Links, Reseed, VERSION};
+use crate::plan::{At, DECODERS, Guards, Length, Links, RemovedSwitch, Reseed, VERSION};
 use crate::sim::describe::Sim;
 use crate::sim::describe::clients::Clients;
 
@@ -60,11 +60,11 @@ pub(crate) fn empty(sim: &Sim, (trunk, seed): (u64, u64), faults_ms: u64) -> Scr
         expect: None,
         mutant: None,
         date: sim.date,
-        awaits_ready: true,
+        awaits_ready: RemovedSwitch,
         awaits_uptime: sim.roles.iter().any(|role| role.uptime.is_some()),
-        linux_tcp: true,
-        wide_last_links: true,
-        digests_verdict: true,
+        linux_tcp: RemovedSwitch,
+        wide_last_links: RemovedSwitch,
+        digests_verdict: RemovedSwitch,
         decoders: if sim.has_detector() { DECODERS } else { 0 },
         shared_start: sim.shares_start(),
         timer_slack_us: if sim.has_timer_slack {

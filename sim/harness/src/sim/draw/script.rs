@@ -14,7 +14,7 @@ use crate::plan::step::Step;
 use crate::plan::text::{self, field, lines};
 use crate::plan::{
     At, Cause, DECODERS, Expect, Fault, FaultKind, Guards, Header, Length, Links, Place, Plan,
-    PlanError, Reseed, Stage, VERSION, is_default,
+    PlanError, RemovedSwitch, Reseed, Stage, VERSION, check_version, is_default,
 };
 use crate::sim::describe::role::FileSystem;
 use crate::sim::describe::{LENGTHS, Sim};
@@ -39,21 +39,17 @@ pub struct Script {
     pub(crate) expect: Option<Expect>,
     pub(crate) mutant: Option<String>,
     pub(crate) date: Option<Date>,
-    /// A rolling restart waits until each node is ready. Else it goes by the clock alone.
     #[serde(default)]
-    pub(crate) awaits_ready: bool,
+    pub(crate) awaits_ready: RemovedSwitch,
     /// The run ends only when each node [stays up](crate::Role::stays_up).
     #[serde(default)]
     pub(crate) awaits_uptime: bool,
-    /// See [`Plan::has_linux_tcp`].
     #[serde(default)]
-    pub(crate) linux_tcp: bool,
-    /// After the faults, no link has a limit of bandwidth.
+    pub(crate) linux_tcp: RemovedSwitch,
     #[serde(default)]
-    pub(crate) wide_last_links: bool,
-    /// The digest of a run also covers which checks it violates.
+    pub(crate) wide_last_links: RemovedSwitch,
     #[serde(default)]
-    pub(crate) digests_verdict: bool,
+    pub(crate) digests_verdict: RemovedSwitch,
     /// The edition of the decoders that name its steps.
     #[serde(default)]
     pub(crate) decoders: u8,
@@ -169,10 +165,9 @@ pub(crate) struct LastOperation {
 impl Script {
     /// Reads a plan file, and checks that `sim` can run it.
     pub(crate) fn read(sim: &Sim, text: &str) -> Result<Self, PlanError> {
-        let script: Self = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
-        if script.version != VERSION {
-            return Err(PlanError::Version(script.version));
-        }
+        let mut script: Self = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
+        check_version(script.version)?;
+        script.version = VERSION;
         script.check(sim).map_err(PlanError::Contradiction)?;
         Ok(Self { images: sim.images.clone(), ..script })
     }
@@ -370,10 +365,6 @@ impl Plan for Script {
         self.date.map(Date::ms)
     }
 
-    fn has_linux_tcp(&self) -> bool {
-        self.linux_tcp
-    }
-
     fn reseeds(&self) -> Option<&[Reseed]> {
         Some(&self.reseed)
     }
@@ -409,11 +400,7 @@ impl Plan for Script {
         fields.extend(self.clients_seed.map(|seed| field("clients_seed", &seed)));
         fields.extend((!self.reseed.is_empty()).then(|| lines("reseed", &self.reseed)));
         fields.extend(self.date.map(|date| field("date", &date.to_string())));
-        fields.extend(self.awaits_ready.then(|| field("awaits_ready", &true)));
         fields.extend(self.awaits_uptime.then(|| field("awaits_uptime", &true)));
-        fields.extend(self.linux_tcp.then(|| field("linux_tcp", &true)));
-        fields.extend(self.wide_last_links.then(|| field("wide_last_links", &true)));
-        fields.extend(self.digests_verdict.then(|| field("digests_verdict", &true)));
         fields.extend((self.decoders > 0).then(|| field("decoders", &self.decoders)));
         fields.extend(self.shared_start.then(|| field("shared_start", &true)));
         fields.extend(

@@ -162,9 +162,7 @@ pub(super) fn run(
         checked.keep_only_tests(&shared.relayed_tests());
     }
     checked.conclude(sim);
-    if plan.digests_verdict {
-        checked.digest_violations();
-    }
+    checked.digest_violations();
     if checked.run.report.verdict != Verdict::Ok {
         checked.run.report.called_ms = std::mem::take(&mut *lock(&shared.called_ms));
     }

@@ -168,9 +168,7 @@ impl Orchestrator {
     }
 
     fn deploy_of(&self, what: &FaultKind) -> Option<(Vec<NodeNo>, Duration)> {
-        let is_ours = self.shared.plan().awaits_ready
-            || what.kind() != crate::plan::rows::Fault::RollingRestart;
-        what.turns().filter(|_| is_ours).map(|(nodes, pause)| (nodes.to_vec(), pause))
+        what.turns().map(|(nodes, pause)| (nodes.to_vec(), pause))
     }
 
     async fn deploy(

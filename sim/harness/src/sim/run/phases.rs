@@ -128,9 +128,7 @@ impl Running {
             stuck = self.join_clients(self.clients.len().saturating_sub(1)).await;
             restore();
         }
-        if self.shared.plan().wide_last_links {
-            self.widen_links();
-        }
+        self.widen_links();
         stuck.extend(self.orchestrator.finish().await);
         if stuck.is_empty() {
             stuck = self.cluster.late_nodes().await;
