@@ -12,6 +12,7 @@ use std::cmp::Ordering;
 use std::fmt;
 
 use bytes::Bytes;
+use starling_text::misleads;
 
 use super::codec::{DecodeError, Decoder, Encode};
 use super::hash::WordHash;
@@ -258,15 +259,6 @@ impl fmt::Display for Printable<'_> {
             rest = letters.as_str();
         }
         f.write_str(rest)
-    }
-}
-
-/// True for control characters, line and paragraph separators, and characters that change the
-/// direction of text.
-pub fn misleads(letter: char) -> bool {
-    match letter {
-        '\u{200e}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => true,
-        _ => letter.is_control(),
     }
 }
 

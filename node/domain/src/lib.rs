@@ -55,8 +55,6 @@ pub mod register;
 pub mod restore;
 pub mod ring;
 #[doc(hidden)]
-pub mod shell;
-#[doc(hidden)]
 pub mod slowness;
 #[doc(hidden)]
 pub mod text;

@@ -7,7 +7,6 @@ use super::serve::configured_cluster_id;
 use super::status::counted;
 use super::{Exit, Failure, block_on, print};
 use crate::config::Config;
-use crate::domain::text;
 use crate::runtime::fs::{File, OpenMode};
 use crate::service::secrets;
 
@@ -137,5 +136,6 @@ pub(super) async fn read(path: &Path) -> Result<String, Failure> {
     if bytes.len() > FILE_BYTES_MAX {
         return Err(Failure::usage(format!("{shown} is longer than {FILE_BYTES_MAX} bytes")));
     }
-    text::decode(&bytes).map_err(|error| Failure::usage(format!("cannot read {shown}: {error}")))
+    starling_text::decode(&bytes)
+        .map_err(|error| Failure::usage(format!("cannot read {shown}: {error}")))
 }

@@ -11,11 +11,12 @@
 
 use std::time::Duration;
 
+use starling_text::shell::quote;
+
 use super::list::{Pages, one_line};
 use super::node_url::NodeUrl;
 use super::progress::Progress;
 use super::{Exit, Failure, block_on, note, print, program};
-use crate::domain::shell::quote;
 use crate::runtime::time;
 
 /// Time for which a page is asked for again while the cluster does not answer.

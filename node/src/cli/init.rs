@@ -6,11 +6,12 @@
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use starling_text::shell;
+
 use super::node_file::{self, NewCluster, NewNode};
 use super::{Exit, Failure, block_on, config, print, program};
 use crate::config::address::{HostPort, is_loopback};
 use crate::config::{Config, DEFAULT_DATACENTER};
-use crate::domain::shell;
 
 /// Arguments of `starling init`.
 #[derive(Debug, clap::Args)]

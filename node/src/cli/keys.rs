@@ -15,6 +15,7 @@ use hyper::header::{HeaderMap, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use starling_api::data::{Acks, Sibling, Siblings, Written};
+use starling_text::shell;
 
 use super::buckets::level;
 use super::delete_many::Deletion;
@@ -23,8 +24,8 @@ use super::node_url::{NodeUrl, ask_with, failure};
 use super::{Exit, Failure, block_on, note, print_bytes};
 use crate::client::{Request, Response, kv_target};
 use crate::domain::causality::CausalContext;
+use crate::domain::context_token;
 use crate::domain::key::{Key, Printable};
-use crate::domain::{context_token, shell};
 use crate::http::kv::condition;
 use crate::http::query;
 

@@ -6,11 +6,12 @@ use hyper::header::{HeaderMap, HeaderValue};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::value::RawValue;
 use starling_api::data::Item;
+use starling_text::misleads;
 
 use super::node_url::{NodeUrl, ask_with, failure};
 use super::{Exit, Failure, block_on, print};
 use crate::client::Request;
-use crate::domain::key::{Printable, misleads};
+use crate::domain::key::Printable;
 use crate::http::prefer;
 
 /// Time for one page.

@@ -263,7 +263,7 @@ fn program() -> String {
     if std::env::var_os("CARGO").is_some() {
         return "cargo node".to_owned();
     }
-    crate::domain::shell::quote(&std::env::args().next().unwrap_or_else(|| "starling".to_owned()))
+    starling_text::shell::quote(&std::env::args().next().unwrap_or_else(|| "starling".to_owned()))
 }
 
 /// Writes `text` to stdout.

@@ -189,7 +189,7 @@ fn read_secret(path: &Path) -> Result<String, Failure> {
     let bytes = std::fs::read(path).map_err(|error| unread(error.to_string()))?;
     Secrets::from_file(&bytes).map_err(|error| unread(error.to_string()))?;
     // Only a comment can be malformed now.
-    Ok(text::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned()))
+    starling_text::decode_lossy(&bytes).map_err(|error| unread(error.to_string()))
 }
 
 /// Writes the secret file of `cluster` to `dir`, unless it is there already.

@@ -93,7 +93,7 @@ fn start_command(role: Role, config: &Path) -> Option<String> {
     // Advice has its commands between backticks.
     let path = path.to_str().filter(|path| !path.contains(|c: char| c == '`' || c.is_control()))?;
     let verb = if role == Role::Proxy { "proxy" } else { "serve" };
-    Some(format!("starling {verb} --config {}", shlex::try_quote(path).ok()?))
+    Some(format!("starling {verb} --config {}", starling_text::shell::quote(path)))
 }
 
 /// The cluster id in the environment.

@@ -62,39 +62,17 @@ impl ConfigErrors {
 
 /// Guesses which of the `known` names was meant by `found`. None, if all are too different.
 pub(super) fn nearest<'a>(found: &str, known: &[&'a str]) -> Option<&'a str> {
-    let distance_max = found.chars().count().min(64) / 3 + 1;
-    let distance_to = |name: &&'a str| (distance(found, name), *name);
+    // The time grows with the length, and no known name is as long.
+    let found: String = found.chars().take(64).collect();
+    let distance_max = found.chars().count() / 3 + 1;
+    let distance_to = |name: &&'a str| (strsim::levenshtein(&found, name), *name);
     let (distance, name) = known.iter().map(distance_to).min()?;
     (distance <= distance_max).then_some(name)
-}
-
-/// Number of single-letter insertions, removals and replacements that turn `from` into `to`
-/// (Levenshtein 1966). Of a long text only the first 64 letters count.
-fn distance(from: &str, to: &str) -> usize {
-    let to: Vec<char> = to.chars().take(64).collect();
-    let mut row: Vec<usize> = (0..=to.len()).collect();
-    for (i, a) in from.chars().take(64).enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, b) in to.iter().enumerate() {
-            let replace = diagonal + usize::from(a != *b);
-            diagonal = row[j + 1];
-            row[j + 1] = replace.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[to.len()]
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn distance_counts_edits() {
-        assert_eq!(distance("kitten", "sitting"), 3);
-        assert_eq!(distance("", "abc"), 3);
-        assert_eq!(distance("same", "same"), 0);
-    }
 
     #[test]
     fn only_similar_names_are_suggested() {

@@ -9,12 +9,12 @@ use axum::http::header::{CONTENT_TYPE, HeaderName};
 use serde::Serialize;
 use serde_json::Value;
 use starling_api::{admin, cluster as api};
+use starling_text::misleads;
 
 use super::App;
 use super::date::rfc3339;
 use super::problem::Problem;
 use super::query::{self, Conflicts, page_token};
-use crate::domain::key::misleads;
 use crate::domain::membership::View;
 use crate::domain::ring::{NodeIndex, PartitionId, Ring};
 use crate::runtime::time;

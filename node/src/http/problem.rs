@@ -8,13 +8,14 @@ use axum::http::header::{ALLOW, CONTENT_TYPE, HeaderName, RETRY_AFTER, WWW_AUTHE
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Map, Value, json};
+use starling_text::misleads;
 
 use super::CAUSAL_CONTEXT;
 use crate::domain::access::rights::Right;
 use crate::domain::access::token::Refused;
 use crate::domain::causality::CausalContext;
 use crate::domain::context_token;
-use crate::domain::key::{Key, Printable, misleads};
+use crate::domain::key::{Key, Printable};
 use crate::domain::refusal::Refusal;
 use crate::runtime::mutant;
 use crate::storage::{CheckpointError, ReadError};

@@ -16,12 +16,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use starling_text::shell;
 use tokio::sync::watch;
 
 use crate::config::{Config, Security};
 use crate::cryptography::check_processor;
 use crate::domain::access::secret::{FILE_BYTES_MAX, Secrets, SecretsError};
-use crate::domain::shell;
 use crate::runtime::fs::{File, OpenMode};
 use crate::runtime::{net, task, time};
 use crate::tls::validity::Validity;

@@ -37,7 +37,7 @@ use rand::RngCore;
 use sha2::Sha256;
 
 use super::token::{self, AccessTokenId};
-use crate::text::{self, TextError, unquoted};
+use crate::text::unquoted;
 
 /// First letters of a secret as text. Tools that search files for secrets can look for it.
 pub const PREFIX: &str = "starling_secret_";
@@ -186,9 +186,6 @@ pub enum SecretsError {
     /// It has more than [`FILE_BYTES_MAX`] bytes.
     #[error("it has more than {FILE_BYTES_MAX} bytes: remove old `revoke` lines")]
     TooLong,
-    /// It is binary data.
-    #[error("it is not text")]
-    NotText,
     /// No line holds a secret.
     #[error("there is no secret in it: `starling secret` makes one")]
     Empty,
@@ -208,18 +205,10 @@ impl Secrets {
         if bytes.len() > FILE_BYTES_MAX {
             return Err(SecretsError::TooLong);
         }
-        match text::decode(bytes) {
+        // Comments may be in any code page: all that counts is ASCII.
+        match starling_text::decode_lossy(bytes) {
             Ok(text) => text.parse(),
-            Err(error @ TextError::Format { .. }) => {
-                Err(SecretsError::Line { line: 1, problem: error.to_string() })
-            }
-            Err(TextError::Malformed { line, encoding: "UTF-16" }) => {
-                let problem = "it is not UTF-16 like the lines before: save the file as UTF-8";
-                Err(SecretsError::Line { line, problem: problem.to_owned() })
-            }
-            Err(TextError::Malformed { .. }) if bytes.contains(&0) => Err(SecretsError::NotText),
-            // Comments may be in any code page: all that counts is ASCII.
-            Err(TextError::Malformed { .. }) => String::from_utf8_lossy(bytes).parse(),
+            Err(error) => Err(SecretsError::Line { line: 1, problem: error.to_string() }),
         }
     }
 

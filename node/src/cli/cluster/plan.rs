@@ -4,13 +4,14 @@ use std::time::Duration;
 
 pub(super) use starling_api::change::Plan;
 
+use starling_text::shell;
+
 use super::super::datacenters::{are_several, copies_in};
 use super::super::node_url::NodeUrl;
 use super::super::program;
 use super::super::status::{duration, size};
 use super::super::table::aligned;
 use super::DEFAULT_NODE;
-use crate::domain::shell;
 use crate::service::ring::commit::Asked;
 
 /// With three copies, one machine may die: no data is lost, and requests go on.

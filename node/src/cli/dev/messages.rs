@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use starling_text::shell;
+
 use super::super::program;
 use super::process::NodeProcess;
-use crate::domain::shell;
 
 /// Describes a started cluster, and which commands to try.
 pub(super) fn started(dir: &Path, nodes: &[NodeProcess]) -> String {

@@ -1,18 +1,11 @@
 //! The input of an import as a stream of UTF-8 bytes, with line numbers.
-//!
-//! Malformed input stays malformed, so that the record that holds it is named and not altered.
-//! `encoding_rs_io` would replace it with U+FFFD.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
-use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
-
-use crate::domain::text;
+use starling_text::Encoding;
 
 /// Bytes that are read ahead to detect the format and to find the header of a table.
 const HEAD_BYTES: u64 = 256 << 10;
-/// Stands for a malformed sequence of another encoding. UTF-8 never has this byte.
-const MALFORMED: u8 = 0xff;
 /// The BOM in UTF-8. Concatenated files have it in their middle.
 pub(super) const BOM: &[u8] = b"\xef\xbb\xbf";
 
@@ -32,26 +25,10 @@ impl<'a> Input<'a> {
     /// Decodes a file, and also returns a copy of the beginning of its text. A BOM overrides the
     /// `given` encoding.
     pub(super) fn decode(
-        mut file: impl Read + 'a,
+        file: impl Read + 'a,
         given: Option<&'static Encoding>,
     ) -> io::Result<(Self, Vec<u8>)> {
-        let mut start = Vec::new();
-        file.by_ref().take(8).read_to_end(&mut start)?;
-        let (detected, bom_bytes) = text::Encoding::detect(&start).map_err(io::Error::other)?;
-        let encoding = given.filter(|_| bom_bytes == 0).unwrap_or(match detected {
-            text::Encoding::Utf8 => UTF_8,
-            text::Encoding::Utf16Le => UTF_16LE,
-            text::Encoding::Utf16Be => UTF_16BE,
-        });
-        let file = Cursor::new(start.split_off(bom_bytes)).chain(file);
-        let mut text: Box<dyn Read> = match encoding == UTF_8 {
-            true => Box::new(file),
-            false => Box::new(Transcoder {
-                source: BufReader::new(file),
-                decoder: Some(encoding.new_decoder_without_bom_handling()),
-                decoded: Cursor::default(),
-            }),
-        };
+        let mut text = starling_text::reader(file, given).map_err(io::Error::other)?;
         let mut head = Vec::new();
         text.by_ref().take(HEAD_BYTES).read_to_end(&mut head)?;
         Ok((Self::new(Cursor::new(head.clone()).chain(text)), head))
@@ -117,35 +94,4 @@ pub(super) fn text_of(bytes: &[u8]) -> Result<&str, &'static str> {
         "has bytes that are not valid text: save the file as UTF-8, or name its encoding, such as \
          --encoding windows-1252"
     })
-}
-
-/// Converts another encoding to UTF-8.
-struct Transcoder<R> {
-    source: R,
-    /// `None`: the source has ended.
-    decoder: Option<Decoder>,
-    decoded: Cursor<Vec<u8>>,
-}
-
-impl<R: BufRead> Read for Transcoder<R> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        while self.decoded.fill_buf()?.is_empty()
-            && let Some(decoder) = &mut self.decoder
-        {
-            let bytes = self.source.fill_buf()?;
-            let is_last = bytes.is_empty();
-            let mut text = vec![0; 4096];
-            let (result, read, written) =
-                decoder.decode_to_utf8_without_replacement(bytes, &mut text, is_last);
-            self.source.consume(read);
-            text.truncate(written);
-            match result {
-                DecoderResult::Malformed(..) => text.push(MALFORMED),
-                DecoderResult::InputEmpty if is_last => self.decoder = None,
-                DecoderResult::InputEmpty | DecoderResult::OutputFull => {}
-            }
-            self.decoded = Cursor::new(text);
-        }
-        self.decoded.read(into)
-    }
 }

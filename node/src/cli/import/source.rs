@@ -3,7 +3,7 @@
 use std::io::{self, Read};
 
 use clap::builder::NonEmptyStringValueParser;
-use encoding_rs::Encoding;
+use starling_text::Encoding;
 
 use super::csv::{Quoting, Row, Tidying, next_row};
 use super::entry::{Entry, Place};

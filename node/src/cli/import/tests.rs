@@ -141,7 +141,8 @@ fn every_layout_and_encoding_of_json_gives_the_same_values() {
     ] {
         assert_eq!(records(&file), expected, "{file}");
         for unit in [u16::to_le_bytes, u16::to_be_bytes] {
-            assert_eq!(records(file.encode_utf16().flat_map(unit).collect::<Vec<_>>()), expected);
+            let marked = format!("\u{feff}{}", file.trim_start_matches('\u{feff}'));
+            assert_eq!(records(marked.encode_utf16().flat_map(unit).collect::<Vec<_>>()), expected);
         }
     }
 }
@@ -456,7 +457,8 @@ fn malformed_text_is_never_altered() {
     for read in [records(file), records(unpaired)] {
         assert!(read.starts_with(bad) && read.ends_with("{\"id\":\"b\"}}\n"), "{read}");
     }
-    let western = Options { encoding: Some(encoding_rs::WINDOWS_1252), ..by_id() };
+    let western =
+        Options { encoding: starling_text::Encoding::for_label(b"windows-1252"), ..by_id() };
     assert!(read_with(file, &western).starts_with("{\"key\":\"Zoë\""));
 }
 

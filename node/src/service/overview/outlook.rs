@@ -9,7 +9,6 @@ use crate::runtime::time;
 use crate::service::replica::Replica;
 use crate::service::secrets::CurrentSecrets;
 
-///
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Outlook {

@@ -151,7 +151,9 @@ impl<F: clap::Args> Commands<F> {
 
 /// Runs the command on the process's command line. Returns the exit code.
 pub fn main(subject: &impl Subject) -> u8 {
-    let name = program::quoted(&std::env::args_os().next().unwrap_or_default().to_string_lossy());
+    let name = starling_text::shell::quote(
+        &std::env::args_os().next().unwrap_or_default().to_string_lossy(),
+    );
     parse_and_execute(subject, Program::Named(name), std::env::args_os())
 }
 

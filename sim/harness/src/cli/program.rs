@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use starling_text::shell::quote;
+
 /// The variable that gives a test its command line.
 pub(crate) const ARGUMENTS: &str = "STARLING_SIM";
 
@@ -23,15 +25,12 @@ pub(crate) enum Program {
 impl Program {
     /// What people type to run it with `arguments`.
     pub(super) fn line(&self, arguments: &[&str]) -> String {
-        let arguments = arguments.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ");
+        let arguments = arguments.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ");
         match self {
             Self::Named(name) | Self::File { name, .. } => format!("{name} {arguments}"),
             Self::Test(name) => {
                 let command = std::env::var(TEST_COMMAND).unwrap_or("cargo test".to_owned());
-                format!(
-                    "{ARGUMENTS}={} {command} -- --exact {name} --nocapture",
-                    quoted(&arguments)
-                )
+                format!("{ARGUMENTS}={} {command} -- --exact {name} --nocapture", quote(&arguments))
             }
         }
     }
@@ -77,11 +76,6 @@ impl Program {
             Self::Test(name) => Path::new(folder).join(name.replace("::", "-")),
         }
     }
-}
-
-/// `word` as one word of a shell.
-pub(super) fn quoted(word: &str) -> String {
-    shlex::try_quote(word).map_or_else(|_| format!("{word:?}"), Into::into)
 }
 
 #[cfg(test)]

@@ -6,10 +6,10 @@
 use std::path::{Path, PathBuf};
 
 use starling_events::world;
+use starling_text::shell::quote;
 
 use super::arguments::ReportArguments;
 use super::minimize::{Effort, MINIMIZED};
-use super::program::quoted;
 use super::{Cli, CommandError};
 use crate::page::{Page, Story};
 use crate::plan::Plan as _;
@@ -113,9 +113,9 @@ impl<S: Subject> Cli<'_, S> {
         }
         if what.ends_with(MINIMIZED) {
             let corpus = self.program.corpus();
-            let folder = quoted(&corpus.to_string_lossy());
+            let folder = quote(&corpus.to_string_lossy());
             let make = if corpus.is_dir() { String::new() } else { format!("mkdir -p {folder}; ") };
-            let keep = format!("{make}cp {} {folder}/what-happened.json", quoted(what));
+            let keep = format!("{make}cp {} {folder}/what-happened.json", quote(what));
             commands.push(("keep the plan as a test, once the bug is fixed", keep));
         }
         commands

@@ -19,7 +19,7 @@ pub(super) fn read_from(file: std::fs::File) -> io::Result<String> {
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(io::Error::other("it is larger than 1 MiB"));
     }
-    let (text, ..) = encoding_rs::UTF_8.decode(&bytes);
+    let text = starling_text::decode_lossy(&bytes).map_err(io::Error::other)?;
     if text.contains('\0') {
         return Err(io::Error::other("it has zero bytes: save it as text in UTF-8"));
     }

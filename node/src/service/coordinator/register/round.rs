@@ -181,10 +181,9 @@ impl Coordinator {
         }
         if let (Some(node), Ok(voted)) = (node, &voted)
             && let Some(peer) = self.cluster.view().peer(node)
+            && let Some(wall_ms) = voted.clock
         {
-            if let Some(wall_ms) = voted.clock {
-                peer.note_clock(wall_ms, sent);
-            }
+            peer.note_clock(wall_ms, sent);
         }
         (slot, node.zip(voted.ok()))
     }

@@ -66,7 +66,7 @@ pub(crate) fn pack(
                 "wrote      {path}, {:.1} MiB. Whoever gets it can read all of the above, also secrets\n\
                  again      starling-test replay {}",
                 bytes as f64 / f64::from(1 << 20),
-                shlex::try_quote(&path).unwrap_or_default()
+                starling_text::shell::quote(&path)
             ));
             0
         }

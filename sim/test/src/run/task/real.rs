@@ -10,8 +10,9 @@ use std::path::Path;
 use starling_guest::internal::{FaultyCall, Place};
 use starling_harness::internal::Damage;
 use starling_harness::plan::FaultKind;
+use starling_text::shell::quote;
 
-use super::real_copy::{self, Usual, quoted};
+use super::real_copy::{self, Usual};
 use crate::file::task::{APP_FOLDER, Task};
 
 /// Without a path, all calls count. These variables make them the same as in the simulator.
@@ -113,11 +114,11 @@ fn strace(
 /// A guest's `path` as a word for a shell in the copy. `None`: it is outside of that.
 fn in_copy(path: &Path) -> Option<String> {
     if path.is_relative() {
-        return Some(quoted(path.to_str()?));
+        return Some(quote(path.to_str()?));
     }
     Some(match path.strip_prefix(APP_FOLDER).ok()?.to_str()? {
         "" => "\"$(pwd -P)\"".to_owned(),
-        rest => format!("\"$(pwd -P)\"/{}", quoted(rest)),
+        rest => format!("\"$(pwd -P)\"/{}", quote(rest)),
     })
 }
 
@@ -145,7 +146,7 @@ fn variables(task: &Task, usual: &Usual, more: &[&str]) -> Vec<String> {
         all.extend(AWAY_FROM_HOME.map(str::to_owned));
     }
     for (name, value) in &task.variables {
-        all.extend(value.iter().map(|value| format!("{}={}", quoted(name), word(task, value))));
+        all.extend(value.iter().map(|value| format!("{}={}", quote(name), word(task, value))));
     }
     all
 }
@@ -176,5 +177,5 @@ fn without_secrets(task: &Task, text: &str) -> String {
             return format!("{}\"${name}\"{}", side(before), side(after));
         }
     }
-    quoted(text)
+    quote(text)
 }

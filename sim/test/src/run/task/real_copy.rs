@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use starling_harness::internal::plain;
+use starling_text::shell::quote;
 
 use crate::file::task::Task;
 
@@ -55,7 +56,7 @@ pub(super) fn line(task: &Task, usual: &Usual, command: &str) -> Result<String, 
     if names.any(|name| task.escapes.mentions.contains(name)) {
         let project = word(&task.project);
         let covered = format!("mount --bind . {project} && cd {project} && {command}");
-        steps.push(format!("unshare -rm bash -c {}", quoted(&covered)));
+        steps.push(format!("unshare -rm bash -c {}", quote(&covered)));
     } else {
         steps.push(command.to_owned());
     }
@@ -63,17 +64,5 @@ pub(super) fn line(task: &Task, usual: &Usual, command: &str) -> Result<String, 
 }
 
 fn word(path: &Path) -> String {
-    quoted(&path.to_string_lossy())
-}
-
-/// `text` as one word of a shell, without a character that a terminal would act on.
-pub(super) fn quoted(text: &str) -> String {
-    if !text.contains(char::is_control) {
-        return shlex::try_quote(text).unwrap_or_default().into_owned();
-    }
-    let escape = |byte: u8| match byte {
-        b' '..=b'~' if !b"'\\".contains(&byte) => char::from(byte).to_string(),
-        _ => format!("\\x{byte:02x}"),
-    };
-    format!("$'{}'", String::from_iter(text.bytes().map(escape)))
+    quote(&path.to_string_lossy())
 }

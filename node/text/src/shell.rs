@@ -2,14 +2,13 @@
 
 use std::fmt::Write as _;
 
-use super::key::misleads;
+use super::misleads;
 
 /// Quotes `text` so that a shell reads it as one literal word.
 ///
 /// A terminal acts on control characters even inside quotes. Text that has some is written as
 /// `$'…'` with octal escapes. Quotes are escaped that way too, so a shell without `$'…'` still
 /// sees one word and runs nothing.
-#[doc(hidden)]
 pub fn quote(text: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:,@+=".contains(letter);
     // zsh expands a leading `=`.
