@@ -36,7 +36,7 @@ use crate::tls::{Stream, Trust};
 mod tests;
 
 /// Highest number of bytes in an answer's body, unless [`Client::body_bytes_max`] changes it.
-pub const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub(crate) const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Time between two requests after which a new connection is opened. It is shorter than the time
 /// after which a node closes idle connections (`timeouts.idle_ms`). Otherwise a request could be
@@ -44,13 +44,13 @@ pub const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const IDLE_MAX: Duration = http1::IDLE_MAX;
 
 /// Header of a causal context, in requests and answers.
-pub const CAUSAL_CONTEXT: HeaderName = HeaderName::from_static("causal-context");
+pub(crate) const CAUSAL_CONTEXT: HeaderName = HeaderName::from_static("causal-context");
 
 /// Header that says when a value expires.
-pub const EXPIRES_AT: HeaderName = HeaderName::from_static("expires-at");
+pub(crate) const EXPIRES_AT: HeaderName = HeaderName::from_static("expires-at");
 
 /// Header of a request's id, in requests and answers.
-pub const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
 /// Characters to escape in a path: all but the unreserved ones (RFC 3986) and the slash.
 const ESCAPED: &AsciiSet =
@@ -304,7 +304,8 @@ impl Client {
 
     /// Limits the body of an answer to `limit_bytes`.
     #[must_use]
-    pub fn body_bytes_max(self, limit_bytes: usize) -> Client {
+    #[cfg(test)]
+    pub(crate) fn body_bytes_max(self, limit_bytes: usize) -> Client {
         Client { body_bytes_max: limit_bytes, ..self }
     }
 

@@ -27,7 +27,7 @@ use crate::rpc::frame::PAYLOAD_BYTES_MAX;
 use crate::storage::{self, RECORD_BYTES_MAX};
 
 /// Size of the largest object that replication must carry, in bytes.
-pub const MERGED_BYTES_MAX: usize = (REPLICAS_MAX as usize + 1) * OBJECT_BYTES_MAX;
+pub(crate) const MERGED_BYTES_MAX: usize = (REPLICAS_MAX as usize + 1) * OBJECT_BYTES_MAX;
 
 /// Room for names, keys and contexts beside the values of an object.
 const BESIDE_BYTES: usize = 1 << 20;

@@ -173,7 +173,6 @@ impl Node {
     }
 
     /// [`start`](Self::start) as with the variable `STARLING_CLUSTER_ID`.
-    #[doc(hidden)]
     pub async fn start_with_id(config: Config, id: Option<&str>) -> Result<Self, StartError> {
         let cluster_id = id.map(ClusterId::of_text);
         Self::start_with(config, Invocation { cluster_id, ..Invocation::default() }).await

@@ -1,9 +1,7 @@
 //! The lists of typed events, so that a sweep shows which never happened, and what the numbers in
 //! events stand for. The lists follow from the declarations of the events.
 
-#[doc(hidden)]
 pub mod clients;
-#[doc(hidden)]
 pub mod operator;
 
 use std::collections::BTreeMap;
@@ -32,10 +30,11 @@ pub(crate) const TRIGGERS: &[&str] = Names::of(&node::ALL, &[Role::Trigger]).sor
 pub const STEPS: &[&str] = Names::of(&node::ALL, &[Role::Step]).sorted().as_slice();
 
 /// What a node notes only if it looks at its work again and finds it wrong. Sorted.
-pub const SECOND_LOOKS: &[&str] = Names::of(&node::ALL, &[Role::SelfCheck]).sorted().as_slice();
+pub(crate) const SECOND_LOOKS: &[&str] =
+    Names::of(&node::ALL, &[Role::SelfCheck]).sorted().as_slice();
 
 /// The rare paths of the node, which a plan can switch on: each is an event too. New ones are last.
-pub const RARE: &[&str] = Names::of(&node::ALL, &[Role::Rare]).as_slice();
+pub(crate) const RARE: &[&str] = Names::of(&node::ALL, &[Role::Rare]).as_slice();
 
 /// Events of clients that do what clients seldom do.
 pub const CLIENTS: &[&str] = Names::of(&[clients::ALL], &[Role::Counted]).as_slice();
@@ -44,7 +43,7 @@ pub const CLIENTS: &[&str] = Names::of(&[clients::ALL], &[Role::Counted]).as_sli
 pub(crate) const EXTRAS: &[&str] = Names::of(&[operator::ALL], &[Role::Counted]).as_slice();
 
 /// What the oracle counts and does not accuse.
-pub const ORACLE: &[&str] = &["false_sibling", "timed_answer"];
+pub(crate) const ORACLE: &[&str] = &["false_sibling", "timed_answer"];
 
 /// The event that marks the situation for which a plan of an earlier release guards `event`.
 pub(crate) fn present_name(event: String) -> String {

@@ -271,7 +271,7 @@ pub struct Asked {
 
 impl Asked {
     /// True for a listing of a whole bucket.
-    pub const fn lists_bucket(&self) -> bool {
+    pub(crate) const fn lists_bucket(&self) -> bool {
         self.listed && self.waits_ns > 0
     }
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 bodies! {
     /// The members as one node sees them, and the id of their cluster.
-    #[doc(hidden)]
     pub struct FullCluster {
         /// The members, and the node itself.
         #[serde(flatten)]

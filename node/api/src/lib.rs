@@ -25,7 +25,6 @@ pub mod change;
 pub mod cluster;
 pub mod data;
 pub mod overview;
-#[doc(hidden)]
 pub mod policy;
 pub mod schema;
 

@@ -119,7 +119,6 @@ impl SigningKey {
 }
 
 /// Key exchange over P-256, for clients without X25519.
-#[doc(hidden)]
 pub static P256_EXCHANGE: &dyn SupportedKxGroup = tls::kx_group::SECP256R1;
 
 /// The cryptography of connections: the algorithms that graviola has too.

@@ -151,7 +151,6 @@ impl ActiveKeyExchange for Exchange {
 }
 
 /// Key exchange over P-256, for clients without X25519.
-#[doc(hidden)]
 pub static P256_EXCHANGE: &dyn SupportedKxGroup = &P256;
 
 /// Key exchange over P-256, with keys from [`rng`].

@@ -22,7 +22,6 @@ mod graviola;
 pub use self::aws_lc::{
     P256_EXCHANGE, SigningKey, check_processor, decrypt, encrypt, of_connections,
 };
-#[doc(hidden)]
 pub use self::ecdsa::P256Key;
 #[cfg(not(all(feature = "aws-lc-rs", not(madsim))))]
 pub use self::graviola::{

@@ -146,18 +146,18 @@ impl CausalContext {
     }
 
     /// Actors of `node` in the set, unsorted, some more than once.
-    pub fn actors_of(&self, node: NodeId) -> impl Iterator<Item = Actor> {
+    pub(crate) fn actors_of(&self, node: NodeId) -> impl Iterator<Item = Actor> {
         self.actors().filter(move |a| a.node == node)
     }
 
     /// Removes all dots of the actors for which `is_dropped` is true.
-    pub fn drop_actors(&mut self, is_dropped: impl Fn(Actor) -> bool) {
+    pub(crate) fn drop_actors(&mut self, is_dropped: impl Fn(Actor) -> bool) {
         self.vector.retain(|pair| !is_dropped(pair.0));
         self.cloud.retain(|dot| !is_dropped(dot.actor));
     }
 
     /// Actor of `node` with the highest epoch in the set.
-    pub fn latest_actor_of(&self, node: NodeId) -> Option<Actor> {
+    pub(crate) fn latest_actor_of(&self, node: NodeId) -> Option<Actor> {
         self.actors_of(node).max()
     }
 
@@ -180,7 +180,7 @@ impl CausalContext {
     }
 
     /// True if every dot of `actor` in `other` is in this set.
-    pub fn covers_actor(&self, other: &CausalContext, actor: Actor) -> bool {
+    pub(crate) fn covers_actor(&self, other: &CausalContext, actor: Actor) -> bool {
         let mut dots = other.cloud.iter().filter(|dot| dot.actor == actor);
         self.counter(actor) >= other.counter(actor) && dots.all(|&dot| self.contains(dot))
     }
@@ -248,7 +248,7 @@ impl CausalContext {
 
     /// As [`encode`](Self::encode), in a third of the bytes where a node has many actors: each
     /// actor is written as the difference to the one before it.
-    pub fn encode_short(&self, out: &mut impl Encode) {
+    pub(crate) fn encode_short(&self, out: &mut impl Encode) {
         let mut last = Actor { node: NodeId(0), epoch: 0 };
         self.encode_with(out, |Dot { actor, counter }, out| {
             out.put_varint(actor.node.0.wrapping_sub(last.node.0));
@@ -288,7 +288,7 @@ impl CausalContext {
     ///
     /// # Errors
     /// As [`decode`](Self::decode).
-    pub fn decode_short(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+    pub(crate) fn decode_short(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         let mut last = Actor { node: NodeId(0), epoch: 0 };
         Self::decode_with(from, 3, |from| {
             let node = NodeId(last.node.0.wrapping_add(from.varint("node id")?));
@@ -357,7 +357,7 @@ pub fn encode_dot(dot: Dot, out: &mut impl Encode) {
 }
 
 /// Adds a dot to a hash.
-pub fn hash_dot(hash: WordHash, dot: Dot) -> WordHash {
+pub(crate) fn hash_dot(hash: WordHash, dot: Dot) -> WordHash {
     hash.with(dot.actor.node.0).with(dot.actor.epoch).with(dot.counter)
 }
 

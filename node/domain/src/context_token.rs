@@ -174,7 +174,6 @@ pub fn decode(token: &str, key: &Key) -> Result<(CausalContext, u64), TokenError
 }
 
 /// True if `text` is the token of some key.
-#[doc(hidden)]
 pub fn is_token(text: &str) -> bool {
     let is_of = |key: Key| matches!(decode(text, &key), Ok(_) | Err(TokenError::OtherKey));
     Key::new("any", "any").is_ok_and(is_of)

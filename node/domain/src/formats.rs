@@ -11,7 +11,6 @@
 
 /// The newest format that a process can read. It reads all earlier ones too.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[doc(hidden)]
 pub struct FormatLevel(pub u64);
 
 const MARKER: u64 = 0xf0_57a2;
@@ -30,7 +29,6 @@ impl FormatLevel {
     pub const OLDEST_RELEASE: &str = "0.1.2";
 
     /// Returns a process nonce that announces this level.
-    #[doc(hidden)]
     pub fn nonce(self, random: u64) -> u64 {
         if self.0 == 0 {
             return random;
@@ -40,7 +38,6 @@ impl FormatLevel {
     }
 
     /// Returns the level that a process nonce announces.
-    #[doc(hidden)]
     pub fn of_nonce(nonce: u64) -> Self {
         let head = nonce >> RANDOM_BITS;
         Self(if head >> LEVEL_BITS == MARKER { head & LEVEL_MASK } else { 0 })

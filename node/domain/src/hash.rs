@@ -9,7 +9,6 @@
 //! compare digests. It does not protect against an attacker who chooses the words.
 
 /// Fractional part of the golden ratio: a number without a pattern.
-#[doc(hidden)]
 pub const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 /// Fractional part of pi. A factor has to be odd, or the lowest bits would be lost.
 const FACTOR: u64 = 0x243f_6a88_85a3_08d3;
@@ -55,7 +54,6 @@ impl WordHash {
 }
 
 /// Mixes the bits of `x`: the last step of murmur3 x64 128.
-#[doc(hidden)]
 pub fn fmix64(mut x: u64) -> u64 {
     x ^= x >> 33;
     x = x.wrapping_mul(0xff51_afd7_ed55_8ccd);

@@ -149,7 +149,7 @@ impl Pacer {
     }
 
     /// True if another hint may be sent now.
-    pub fn may_send(&self, now: Instant) -> bool {
+    pub(crate) fn may_send(&self, now: Instant) -> bool {
         self.in_flight < self.window()
             && self.paused_until(now).is_none()
             && self.paced_until(now).is_none()
@@ -157,12 +157,12 @@ impl Pacer {
 
     /// Time until which only the pace holds the next hint back. `None`: it does not, or the window
     /// is full.
-    pub fn paced_until(&self, now: Instant) -> Option<Instant> {
+    pub(crate) fn paced_until(&self, now: Instant) -> Option<Instant> {
         (self.in_flight < self.window() && now < self.next_at).then_some(self.next_at)
     }
 
     /// End of the pause after a failure; `None`: there is no pause.
-    pub fn paused_until(&self, now: Instant) -> Option<Instant> {
+    pub(crate) fn paused_until(&self, now: Instant) -> Option<Instant> {
         self.resume_at.filter(|&at| now < at)
     }
 

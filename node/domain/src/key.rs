@@ -116,7 +116,7 @@ impl Key {
 
     /// Bound for scans that sorts after all keys of the same token whose names begin with this
     /// name.
-    pub fn behind_extensions(&self) -> Self {
+    pub(crate) fn behind_extensions(&self) -> Self {
         // Names are UTF-8, which has no byte 0xff.
         let raw: Vec<u8> = self.raw.iter().copied().chain([0xff]).collect();
         Self::bound(self.token, raw.into())
@@ -180,14 +180,12 @@ impl Key {
 
     /// The same key, stored in `raw`, which holds equal bytes. Used to pack many keys into one
     /// buffer.
-    #[doc(hidden)]
     pub fn with_raw(&self, raw: Bytes) -> Self {
         assert_eq!(self.raw, raw, "another key's raw form");
         Self { raw, ..*self }
     }
 
     /// The same key in memory of its own, so that it does not keep a shared buffer alive.
-    #[doc(hidden)]
     pub fn detached(&self) -> Self {
         self.with_raw(Bytes::copy_from_slice(&self.raw))
     }

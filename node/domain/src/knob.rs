@@ -47,15 +47,15 @@ pub const COLLECTION_KEYS: Knob = Knob::new(event::RareSmallCollections::NAME, 3
 /// The deleted and expiring keys that a node remembers. It finds the others by scans.
 pub const CANDIDATES: Knob = Knob::new(event::RareFewCandidates::NAME, 4, 12);
 /// The bytes of the rounds that wait for their second survey.
-pub const ROUNDS_BYTES: Knob = Knob::new(COLLECTION_KEYS.name, 32 << 10, 64 << 10);
+pub(crate) const ROUNDS_BYTES: Knob = Knob::new(COLLECTION_KEYS.name, 32 << 10, 64 << 10);
 /// The partitions in one message.
 pub const PARTITIONS: Knob = Knob::new(event::RareFewPartitions::NAME, 2, 7);
 /// The bytes in a page of a listing.
 pub const LISTING_BYTES: Knob = Knob::new(event::RareSmallListings::NAME, 1, 2_000);
 /// The buckets that a partition counts. Further ones must be listed.
-pub const CENSUS_BUCKETS: Knob = Knob::new(LISTING_BYTES.name, 1, 3);
+pub(crate) const CENSUS_BUCKETS: Knob = Knob::new(LISTING_BYTES.name, 1, 3);
 /// The keys in a leaf of a Merkle tree. With few, trees get deep and are rebuilt.
-pub const LEAF_KEYS: Knob = Knob::new(event::RareSmallLeaves::NAME, 1, 1);
+pub(crate) const LEAF_KEYS: Knob = Knob::new(event::RareSmallLeaves::NAME, 1, 1);
 /// The keys, or ranges of keys, in one message of an exchange.
 pub const EXCHANGE_KEYS: Knob = Knob::new(event::RareShortKeyLists::NAME, 1, 5);
 /// The bytes of objects in one message of an exchange.

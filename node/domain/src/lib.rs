@@ -21,24 +21,19 @@
 pub mod access;
 pub mod anti_entropy;
 pub mod budget;
-#[doc(hidden)]
 pub mod catalog;
 pub mod causality;
 pub mod client_latency;
-#[doc(hidden)]
 pub mod clocks;
 pub mod codec;
 pub mod context_token;
-#[doc(hidden)]
 pub mod event;
-#[doc(hidden)]
 pub mod formats;
 pub mod handoff;
 pub mod hash;
 pub mod hint_pace;
 pub mod histogram;
 pub mod key;
-#[doc(hidden)]
 pub mod knob;
 pub mod listing;
 pub mod membership;
@@ -46,17 +41,12 @@ pub mod mint;
 pub mod object;
 pub mod policy;
 pub mod quorum;
-#[doc(hidden)]
 pub mod recovery;
 pub mod refusal;
-#[doc(hidden)]
 pub mod register;
-#[doc(hidden)]
 pub mod restore;
 pub mod ring;
-#[doc(hidden)]
 pub mod slowness;
-#[doc(hidden)]
 pub mod text;
 pub mod throttle;
 pub mod tombstones;

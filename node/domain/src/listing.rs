@@ -18,7 +18,6 @@
 //! [`bucket`] lists the keys of all tags.
 
 pub mod bucket;
-#[doc(hidden)]
 pub mod census;
 
 use std::collections::BTreeMap;

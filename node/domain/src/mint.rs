@@ -102,13 +102,11 @@ impl Minter {
     /// For a caller that passes all that it prunes to [`note_pruned`](Self::note_pruned).
     /// Otherwise each write of a key with many protected actors takes a new one, as they all count
     /// as younger.
-    #[doc(hidden)]
     pub fn told_of_pruning(self) -> Self {
         Self { unpruned_from: 0, ..self }
     }
 
     /// Notes that `actors` were pruned from the state of some key.
-    #[doc(hidden)]
     pub fn note_pruned(&mut self, actors: &[Actor]) {
         let own =
             actors.iter().filter(|actor| actor.node == self.node && actor.epoch < self.next_epoch);

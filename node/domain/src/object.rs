@@ -29,9 +29,7 @@ mod adoption;
 pub mod lifetime;
 pub mod lww;
 pub mod pruning;
-#[doc(hidden)]
 pub mod register;
-#[doc(hidden)]
 pub mod renewal;
 
 use std::collections::BTreeMap;
@@ -181,7 +179,6 @@ impl Object {
     }
 
     /// True if one of its values has an expiry.
-    #[doc(hidden)]
     pub fn expires(&self) -> bool {
         self.siblings.iter().any(|sibling| sibling.expires_at_ms.is_some())
     }

@@ -41,13 +41,11 @@ impl Policies {
     }
 
     /// Makes the keys of these buckets registers.
-    #[doc(hidden)]
     pub fn with_linearizable(self, linearizable: BTreeSet<String>) -> Self {
         Self { linearizable, ..self }
     }
 
     /// The buckets whose keys are registers. Those merge by their own rule, under any [`Policy`].
-    #[doc(hidden)]
     pub fn linearizable(&self) -> &BTreeSet<String> {
         &self.linearizable
     }

@@ -23,20 +23,17 @@ use super::policy::Policy;
 
 /// A sibling as a backup holds it: without its dot. Times are Unix milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Saved {
-    #[doc(hidden)]
+    /// The value, or a tombstone.
     pub content: Content,
-    #[doc(hidden)]
+    /// When it was written.
     pub written_at_ms: u64,
     /// `None`: never.
-    #[doc(hidden)]
     pub expires_at_ms: Option<u64>,
 }
 
 /// Where saved values come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Source {
     /// A backup. It has each value byte for byte, with its times.
     Backup,
@@ -47,7 +44,6 @@ pub enum Source {
 /// What a restore does with a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[doc(hidden)]
 pub enum Outcome {
     /// The key has no value, and gets those of the backup.
     Written,
@@ -66,7 +62,6 @@ type Timed<'a> = (&'a Bytes, Option<u64>);
 
 /// Returns the outcome for a key that holds `current`, and the object that replicas must hold for
 /// it to be true. `actor` must never have written this key.
-#[doc(hidden)]
 pub fn plan(
     (saved, source): (&[Saved], Source),
     current: &Object,
@@ -104,7 +99,6 @@ pub fn plan(
 ///
 /// # Errors
 /// The outcome, if there is nothing to write.
-#[doc(hidden)]
 pub fn plan_register(
     saved: (&[Saved], Source),
     current: &Object,
@@ -122,7 +116,6 @@ pub fn plan_register(
 /// ETags follow the clock, in microseconds. While they are ahead of it they count writes, and the
 /// other cluster may have gone on. It makes fewer writes than microseconds pass until its clock has
 /// caught up, so the lead is a sufficient margin.
-#[doc(hidden)]
 pub fn etag_floor(highest: u64, now_ms: u64) -> u64 {
     /// 68 billion writes.
     const MARGIN_MAX: u64 = 1 << 36;

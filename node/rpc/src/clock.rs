@@ -14,7 +14,6 @@ pub(super) struct PeerClock {
 }
 
 /// Reads both clocks of this machine.
-#[doc(hidden)]
 pub fn local_time() -> LocalTime {
     let read = || LocalTime { monotonic: time::now(), wall_ms: time::wall_clock_ms() };
     let first = read();

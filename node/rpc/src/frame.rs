@@ -163,7 +163,7 @@ impl FrameReader {
     }
 
     /// Sets the limit of payloads: small during the handshake, large afterwards.
-    pub fn set_payload_bytes_max(&mut self, payload_bytes_max: usize) {
+    pub(crate) fn set_payload_bytes_max(&mut self, payload_bytes_max: usize) {
         self.payload_bytes_max = payload_bytes_max.min(PAYLOAD_BYTES_MAX);
     }
 
@@ -171,7 +171,7 @@ impl FrameReader {
     ///
     /// # Errors
     /// [`FrameError`]: close the connection. A bad header is reported before its payload has come.
-    pub fn next_frame(&mut self) -> Result<Option<Frame<'_>>, FrameError> {
+    pub(crate) fn next_frame(&mut self) -> Result<Option<Frame<'_>>, FrameError> {
         let Some((kind, length)) = self.header()? else { return Ok(None) };
         let end = self.start + HEADER_BYTES + length;
         if self.buf.len() < end {

@@ -52,7 +52,6 @@ impl Sighting {
 }
 
 /// What gossip knows of the members.
-#[doc(hidden)]
 pub trait Directory: Send + Sync {
     /// The last address of the member `name`.
     fn address(&self, name: &str) -> Option<SocketAddr>;
@@ -125,7 +124,6 @@ impl LocalInfo {
     }
 
     /// Lets connections ask gossip.
-    #[doc(hidden)]
     pub fn with_directory(self, directory: Arc<dyn Directory>) -> Self {
         Self { directory: Some(directory), ..self }
     }
@@ -142,7 +140,6 @@ impl LocalInfo {
     }
 
     /// Sets what handshakes do about peers with other policies.
-    #[doc(hidden)]
     pub fn with_terms(self, terms: Arc<PolicyTerms>) -> Self {
         Self { terms, ..self }
     }
@@ -185,36 +182,33 @@ impl LocalInfo {
 
     /// True if `seen` proves that another process has run with this node's id and the same
     /// generation, or a newer one. The data folder is then an older copy, or is used twice.
-    pub fn is_outdated_by(&self, seen: &Sighting) -> bool {
+    pub(crate) fn is_outdated_by(&self, seen: &Sighting) -> bool {
         seen.outdates(&self.sighting)
     }
 
     /// The process that was last seen as member `name`; `None`: none since this start.
-    pub fn last_seen(&self, name: &str) -> Option<Sighting> {
+    pub(crate) fn last_seen(&self, name: &str) -> Option<Sighting> {
         lock(&self.met).by_name.get(name).map(|member| member.last)
     }
 
     /// The process with the newest generation that was seen of `node`.
-    pub fn newest_of(&self, node: NodeId) -> Option<Sighting> {
+    pub(crate) fn newest_of(&self, node: NodeId) -> Option<Sighting> {
         lock(&self.met).by_node.get(&node).copied()
     }
 
     /// Remembers a process that gossip told of, now or before this start.
-    #[doc(hidden)]
     pub fn remember(&self, seen: Sighting) {
         lock(&self.met).remember(seen);
     }
 
     /// From now on, a handshake fails if it shows a generation above `generation` that outdates
     /// this process.
-    #[doc(hidden)]
     pub fn heed_warnings_above(&self, generation: u64) {
         let heeded = &mut lock(&self.met).heeded;
         *heeded = Some(generation).max(*heeded);
     }
 
     /// Waits until a handshake has failed for that. Returns the generation that it showed.
-    #[doc(hidden)]
     pub async fn outdated(&self) -> u64 {
         self.warned.notified().await;
         lock(&self.met).warning

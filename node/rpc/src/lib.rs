@@ -34,13 +34,11 @@
 
 pub mod frame;
 #[cfg(any(test, fuzzing))]
-#[doc(hidden)]
 pub mod fuzzing;
 pub mod identity;
 pub mod introduction;
 pub mod message;
 pub mod probe;
-#[doc(hidden)]
 pub mod terms;
 pub mod tls;
 
@@ -59,7 +57,6 @@ mod server;
 mod status;
 mod strangers;
 
-#[doc(hidden)]
 pub use clock::local_time;
 pub use error::{CallError, NotSent};
 pub use options::Options;

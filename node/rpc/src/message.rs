@@ -34,14 +34,10 @@ use starling_domain::tombstones::message as tombstones;
 use starling_runtime::time::Instant;
 
 mod calls;
-#[doc(hidden)]
 pub mod catalog;
 pub mod census;
-#[doc(hidden)]
 pub mod floor;
-#[doc(hidden)]
 pub mod outline;
-#[doc(hidden)]
 pub mod register;
 pub mod report;
 pub mod ring;

@@ -78,7 +78,6 @@ impl Peer {
 
     /// True if a call should wait for a connection: the peer is idle, or is being connected on
     /// demand or for the first time.
-    #[doc(hidden)]
     pub fn is_pending(&self) -> bool {
         let channel = lock(&self.shared.channel);
         let is_awaited = self.shared.options.idle_after.is_some() || channel.last_error.is_none();
@@ -86,56 +85,47 @@ impl Peer {
     }
 
     /// True if the peer was idle a moment ago, and nothing says that connecting will fail.
-    #[doc(hidden)]
     pub fn is_waking(&self) -> bool {
         lock(&self.shared.channel).waking_until.is_some_and(|until| time::now() < until)
     }
 
     /// The smoothed round-trip time. `None`: no ping was answered yet.
-    #[doc(hidden)]
     pub fn rtt(&self) -> Option<Duration> {
         lock(&self.shared.channel).rtt
     }
 
     /// The last round-trip time, which at most doubles from ping to ping. So a pause of either
     /// process hardly changes it. `None`: no ping was answered yet.
-    #[doc(hidden)]
     pub fn steady_rtt(&self) -> Option<Duration> {
         lock(&self.shared.channel).steady_rtt
     }
 
     /// By how much its last pings were slower than usual. Costs one load.
-    #[doc(hidden)]
     pub fn lag(&self) -> Duration {
         Duration::from_micros(self.shared.lag_us.load(Ordering::Relaxed))
     }
 
     /// By how much most of its own links lag, as its last pong told. Costs one load.
-    #[doc(hidden)]
     pub fn onward_lag(&self) -> Duration {
         Duration::from_micros(self.shared.onward_lag_us.load(Ordering::Relaxed))
     }
 
     /// The shortest round-trip time so far; zero before the first pong.
-    #[doc(hidden)]
     pub fn least_rtt(&self) -> Duration {
         lock(&self.shared.channel).round_trips.least()
     }
 
     /// What its last pong told about its disk. Costs one load.
-    #[doc(hidden)]
     pub fn disk(&self) -> DiskState {
         DiskState::of_word(self.shared.disk.load(Ordering::Relaxed))
     }
 
     /// The last reading of the peer's wall clock.
-    #[doc(hidden)]
     pub fn clock(&self) -> Option<Reading> {
         lock(&self.shared.channel).clock.reading
     }
 
     /// Pings the peer, or connects it, if its clock is unknown. True if a pong is to be expected.
-    #[doc(hidden)]
     pub fn ask_for_clock(&self) -> bool {
         let is_known = self.clock().and_then(|reading| reading.at(clock::local_time())).is_some();
         if is_known {
@@ -150,13 +140,11 @@ impl Peer {
     }
 
     /// The highest timestamp that the peer had in a last-write-wins bucket at its last pong.
-    #[doc(hidden)]
     pub fn highest_stamp_ms(&self) -> u64 {
         lock(&self.shared.channel).clock.highest_stamp_ms
     }
 
     /// The floor of the peer's registers, if a ping from `within` this time has brought it.
-    #[doc(hidden)]
     pub fn recent_floor(&self, within: Duration) -> Option<u64> {
         let now = clock::local_time();
         let told = &lock(&self.shared.channel).clock;
@@ -167,13 +155,11 @@ impl Peer {
     }
 
     /// Notes the wall clock that has just come with the response to a request from `sent`.
-    #[doc(hidden)]
     pub fn note_clock(&self, wall_ms: u64, sent: LocalTime) {
         lock(&self.shared.channel).clock.note(&self.shared.name, wall_ms, sent);
     }
 
     /// The number of replies so far, also to calls that no longer wait.
-    #[doc(hidden)]
     pub fn replies(&self) -> u64 {
         lock(&self.shared.channel).counters.replies
     }
@@ -200,7 +186,6 @@ impl Peer {
     }
 
     /// Number of calls that hold a slot, although they have ended or are past their deadlines.
-    #[doc(hidden)]
     pub fn overdue_calls(&self) -> usize {
         lock(&self.shared.channel).pending.overdue(time::now())
     }
@@ -277,7 +262,6 @@ impl Peer {
     }
 
     /// Connects an idle peer, and waits until that has succeeded or failed, or until `deadline`.
-    #[doc(hidden)]
     pub async fn wait_attempt(&self, deadline: Instant) {
         if !self.is_usable() {
             self.wait_while(deadline, || self.is_pending()).await;

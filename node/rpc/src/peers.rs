@@ -72,7 +72,6 @@ impl Peers {
     }
 
     /// Closes and drops the peers that are `gone`, unless a caller still holds them.
-    #[doc(hidden)]
     pub fn forget(&self, is_gone: impl Fn(&str) -> bool) {
         let names: Vec<String> = lock(&self.inner.peers).keys().cloned().collect();
         for name in names.into_iter().filter(|name| is_gone(name)) {

@@ -49,7 +49,6 @@ mod table;
 mod token;
 
 #[cfg(fuzzing)]
-#[doc(hidden)]
 pub use import::fuzzing::fuzz_csv;
 
 use std::io::{self, Write};

@@ -15,7 +15,6 @@ use super::Failure;
 use crate::config::address::{HostPort, is_loopback};
 use crate::config::{Config, REPLICAS_MAX};
 use crate::domain::access::secret::{Secret, Secrets};
-use crate::domain::text;
 use crate::runtime::rng;
 
 /// Difference between the port for clients and the port for other nodes.

@@ -43,7 +43,7 @@ use crate::domain::object::pruning::Pruning;
 use crate::domain::policy::Policies;
 
 /// Highest value of `limits.pair_bytes`.
-pub const PAIR_BYTES_MAX: usize = 1024 * 1024;
+pub(crate) const PAIR_BYTES_MAX: usize = 1024 * 1024;
 
 /// Highest value of `limits.object_bytes`: two values of the largest size, and their context.
 pub const OBJECT_BYTES_MAX: usize = 2 * PAIR_BYTES_MAX + (256 << 10);
@@ -51,7 +51,7 @@ pub const OBJECT_BYTES_MAX: usize = 2 * PAIR_BYTES_MAX + (256 << 10);
 pub use crate::domain::ring::REPLICAS_MAX;
 
 /// Datacenter of the nodes that do not name theirs.
-pub const DEFAULT_DATACENTER: &str = "default";
+pub(crate) const DEFAULT_DATACENTER: &str = "default";
 
 /// Highest number of buckets in a file.
 pub const BUCKETS_MAX: usize = 1024;
@@ -103,7 +103,7 @@ impl Config {
     }
 
     /// Returns this node's entry in `members`.
-    pub fn own_member(&self) -> Option<&Member> {
+    pub(crate) fn own_member(&self) -> Option<&Member> {
         self.members.iter().find(|member| member.name == self.node)
     }
 
@@ -131,12 +131,12 @@ impl Config {
     }
 
     /// True if clients need an access token.
-    pub fn needs_access_tokens(&self) -> bool {
+    pub(crate) fn needs_access_tokens(&self) -> bool {
         !self.security.transition && self.will_need_access_tokens()
     }
 
     /// True if clients need an access token, apart from a [transition](Security::transition).
-    pub fn will_need_access_tokens(&self) -> bool {
+    pub(crate) fn will_need_access_tokens(&self) -> bool {
         match self.security.access {
             Access::Auto => self.has_secret(),
             Access::Required => true,
@@ -145,7 +145,7 @@ impl Config {
     }
 
     /// True if connections of clients are encrypted.
-    pub fn encrypts_clients(&self) -> bool {
+    pub(crate) fn encrypts_clients(&self) -> bool {
         match self.security.tls {
             Encryption::Auto => self.has_secret() && !is_on_loopback(&self.http),
             Encryption::Required => true,
@@ -180,7 +180,7 @@ impl Config {
     }
 
     /// Returns the names of the nodes that form the first ring. Empty if the node joins a cluster.
-    pub fn ring_names(&self) -> Vec<&str> {
+    pub(crate) fn ring_names(&self) -> Vec<&str> {
         if self.joins_cluster() {
             return Vec::new();
         }

@@ -74,7 +74,6 @@ impl App {
     }
 
     /// Number of requests that wait for a write. For tests.
-    #[doc(hidden)]
     pub fn waiting(&self) -> usize {
         self.waiting.load(Ordering::Relaxed)
     }

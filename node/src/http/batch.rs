@@ -38,9 +38,9 @@ pub const PATH: &str = "/v1/batch";
 /// Highest number of operations in a batch.
 pub const OPERATIONS_MAX: usize = starling_api::data::OPERATIONS_MAX;
 /// Highest number of bytes in a batch's body. Its answer may be a little longer.
-pub const BATCH_BYTES: usize = 8 << 20;
+pub(crate) const BATCH_BYTES: usize = 8 << 20;
 /// Highest number of a batch's operations that run at a time.
-pub const CONCURRENT_MAX: usize = 32;
+pub(crate) const CONCURRENT_MAX: usize = 32;
 
 /// Parameters and state that all operations of a batch share.
 struct BatchContext<'a> {

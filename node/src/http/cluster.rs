@@ -41,7 +41,7 @@ pub(super) fn factors(copies: &BTreeMap<String, u8>) -> BTreeMap<String, u64> {
 
 /// Formats `value` as JSON that is safe to print on a terminal: characters that [mislead](misleads)
 /// readers are escaped, also those that JSON allows.
-pub fn text_of(value: &Value) -> String {
+pub(crate) fn text_of(value: &Value) -> String {
     let text = value.to_string();
     if !text.contains(misleads) {
         return text;
@@ -198,7 +198,7 @@ pub async fn conflicts(State(app): State<Arc<App>>, uri: Uri) -> Result<Json, Pr
 }
 
 /// `GET /v1/cluster/hot-keys`: the keys that clients of this node use most.
-pub async fn hot_keys(State(app): State<Arc<App>>) -> Json {
+pub(crate) async fn hot_keys(State(app): State<Arc<App>>) -> Json {
     let Hottest { period, sampled, keys } = app.coordinator.hot_keys().hottest();
     let rounded = |number: f64| (number * 1000.0).round() / 1000.0;
     let keys = keys.iter().map(|hot| api::HotKey {

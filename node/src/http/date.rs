@@ -10,13 +10,6 @@ pub fn rfc3339(unix_ms: u64) -> String {
     format!("{:.3}", timestamp(unix_ms.saturating_mul(1_000)))
 }
 
-/// Reads Unix milliseconds from the [format](rfc3339) of answers. `None`: it is another text.
-pub fn parse_rfc3339(text: &str) -> Option<u64> {
-    let ms = u64::try_from(text.parse::<Timestamp>().ok()?.as_millisecond()).ok()?;
-    // Only one text stands for each time.
-    (rfc3339(ms) == text).then_some(ms)
-}
-
 /// Formats Unix microseconds as RFC 3339, in UTC.
 pub fn rfc3339_us(unix_us: u64) -> String {
     format!("{:.6}", timestamp(unix_us))
@@ -55,17 +48,6 @@ mod tests {
             assert_eq!(unix_us(&rfc3339_us(us)), Some(us));
         }
         assert_eq!(unix_us("2000-02-29T00:00:00.123Z"), None);
-    }
-
-    #[test]
-    fn formatted_times_are_read() {
-        for day in 0..80_000 {
-            let ms = day * 86_400_000 + day % 86_400 * 1_000 + day % 1_000;
-            assert_eq!(parse_rfc3339(&rfc3339(ms)), Some(ms));
-        }
-        for wrong in ["", "soon", "2030-02-30T00:00:00.000Z", "2030-01-01T00:00:00Z", "1969"] {
-            assert_eq!(parse_rfc3339(wrong), None, "{wrong}");
-        }
     }
 
     #[test]

@@ -111,12 +111,12 @@ pub use routes::router;
 use transition::Transition;
 
 /// Header of a request's id, in requests and answers.
-pub const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// Header of a causal context, in requests and answers.
-pub const CAUSAL_CONTEXT: HeaderName = HeaderName::from_static("causal-context");
+pub(crate) const CAUSAL_CONTEXT: HeaderName = HeaderName::from_static("causal-context");
 
 /// Header that says when a value expires, in the format of RFC 3339.
-pub const EXPIRES_AT: HeaderName = HeaderName::from_static("expires-at");
+pub(crate) const EXPIRES_AT: HeaderName = HeaderName::from_static("expires-at");
 
 /// State that all handlers share.
 pub struct App {
@@ -222,7 +222,7 @@ impl App {
     }
 
     /// Sets whether the node serves. It does after it has joined, and until it stops.
-    pub fn set_ready(&self, ready: bool) {
+    pub(crate) fn set_ready(&self, ready: bool) {
         self.ready.store(ready, Ordering::Relaxed);
     }
 

@@ -55,25 +55,25 @@ impl Problem {
     }
 
     /// 400: a key, parameter or header is wrong.
-    pub fn bad_request(kind: &'static str, detail: impl Display) -> Self {
+    pub(crate) fn bad_request(kind: &'static str, detail: impl Display) -> Self {
         Self::new(StatusCode::BAD_REQUEST, kind, detail)
     }
 
     /// 400: a request of HTTP/1.1 needs exactly one `Host`.
-    pub fn bad_host(how_many: &str) -> Self {
+    pub(crate) fn bad_host(how_many: &str) -> Self {
         let detail = format!("the request has {how_many} Host: send one, the node's address");
         Self::new(StatusCode::BAD_REQUEST, "bad-host", detail)
     }
 
     /// 401: the request has no access token.
-    pub fn no_access_token() -> Self {
+    pub(crate) fn no_access_token() -> Self {
         let detail = "this needs an access token: send one as `Authorization: Bearer …`; \
                       `starling token` makes them";
         Self::new(StatusCode::UNAUTHORIZED, "no-access-token", detail)
     }
 
     /// 401: the access token is not accepted.
-    pub fn bad_access_token(refused: &Refused) -> Self {
+    pub(crate) fn bad_access_token(refused: &Refused) -> Self {
         let kind = match refused {
             Refused::Invalid => "bad-access-token",
             Refused::Expired(_) => "access-token-expired",
@@ -85,7 +85,7 @@ impl Problem {
 
     /// 403: the access token called `name` lacks `right`, for `keys` if it is about some. The
     /// answer does not depend on whether there are such keys.
-    pub fn no_right(name: &str, right: Right, keys: Option<&dyn Display>) -> Self {
+    pub(crate) fn no_right(name: &str, right: Right, keys: Option<&dyn Display>) -> Self {
         let detail = match keys {
             Some(keys) => format!("the access token {name:?} may not {right} {keys}"),
             None => format!("the access token {name:?} lacks the right {right}"),
@@ -101,14 +101,14 @@ impl Problem {
     }
 
     /// 403: a web page of another origin sent the request.
-    pub fn foreign_page() -> Self {
+    pub(crate) fn foreign_page() -> Self {
         let detail = "a web page of another origin sent this: browsers may only use the node from \
                       pages under its own address; a proxy must pass the client's Host on";
         Self::new(StatusCode::FORBIDDEN, "foreign-page", detail)
     }
 
     /// 403: the request came over loopback, and its `Host` is no name of the node.
-    pub fn foreign_host(host: &str) -> Self {
+    pub(crate) fn foreign_host(host: &str) -> Self {
         let detail = format!(
             "{host} is no name of this node: use its address or localhost, or add that name to \
              security.names"
@@ -117,7 +117,7 @@ impl Problem {
     }
 
     /// 501: the request has a condition, such as `If-Match`.
-    pub fn conditional(header: &HeaderName) -> Self {
+    pub(crate) fn conditional(header: &HeaderName) -> Self {
         let detail = format!(
             "{header} works only for a key in a bucket with `conflicts: linearizable`, which \
              `starling bucket create` makes, and in a batch only as a field of an operation: \
@@ -150,25 +150,25 @@ impl Problem {
     }
 
     /// 400: the body is not JSON. The error is at byte `offset`.
-    pub fn invalid_json(offset: usize, what: impl Display) -> Self {
+    pub(crate) fn invalid_json(offset: usize, what: impl Display) -> Self {
         let detail =
             format!("the body is not JSON: {what} at byte {offset}: send one JSON document");
         Self::new(StatusCode::BAD_REQUEST, "invalid-json", detail).with("offset", offset)
     }
 
     /// 413: key and value are too large. Nothing was stored.
-    pub fn pair_too_large(limit: usize) -> Self {
+    pub(crate) fn pair_too_large(limit: usize) -> Self {
         let refusal = Refusal::PairTooLarge { limit: limit as u64 };
         Self::new(StatusCode::PAYLOAD_TOO_LARGE, "pair-too-large", refusal).with("limit", limit)
     }
 
     /// 413: a batch, or its answer, is over a limit.
-    pub fn batch_too_large(detail: String) -> Self {
+    pub(crate) fn batch_too_large(detail: String) -> Self {
         Self::new(StatusCode::PAYLOAD_TOO_LARGE, "batch-too-large", detail)
     }
 
     /// 408: the body did not arrive in time. Nothing was stored.
-    pub fn body_too_slow(allowed: Duration) -> Self {
+    pub(crate) fn body_too_slow(allowed: Duration) -> Self {
         let detail =
             format!("the body did not arrive within {} ms: send it faster", allowed.as_millis());
         Self::new(StatusCode::REQUEST_TIMEOUT, "body-too-slow", detail)
@@ -188,7 +188,7 @@ impl Problem {
     }
 
     /// 503: the node starts or stops.
-    pub fn not_ready(why: &str) -> Self {
+    pub(crate) fn not_ready(why: &str) -> Self {
         let detail = format!("the node does not serve: {why}");
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "not-ready", detail)
             .retry_after(Duration::from_secs(1))
@@ -201,7 +201,7 @@ impl Problem {
     }
 
     /// A snapshot was not made. 400 or 409: its name is wrong or taken. 503: any other reason.
-    pub fn from_checkpoint(error: &CheckpointError) -> Self {
+    pub(crate) fn from_checkpoint(error: &CheckpointError) -> Self {
         let (status, kind) = match error {
             CheckpointError::Name => (StatusCode::BAD_REQUEST, "snapshot-name"),
             CheckpointError::Exists(_) => (StatusCode::CONFLICT, "snapshot-exists"),
@@ -223,26 +223,26 @@ impl Problem {
     }
 
     /// 404: the ring has no such node.
-    pub fn no_such_node(name: &str) -> Self {
+    pub(crate) fn no_such_node(name: &str) -> Self {
         let detail = format!("there is no node called {name}: /v1/cluster shows the names");
         Self::new(StatusCode::NOT_FOUND, "no-such-node", detail)
     }
 
     /// 404: no such route.
-    pub fn no_such_route(path: &str) -> Self {
+    pub(crate) fn no_such_route(path: &str) -> Self {
         let detail = format!("there is nothing at {path}: keys are at /v1/kv/{{bucket}}/{{key}}");
         Self::new(StatusCode::NOT_FOUND, "no-such-route", detail)
     }
 
     /// 404: no page of a listing begins after `place`.
-    pub fn no_such_page(place: &str) -> Self {
+    pub(crate) fn no_such_page(place: &str) -> Self {
         let detail =
             format!("no page of this begins behind {place}: use the next of the page before");
         Self::new(StatusCode::NOT_FOUND, "no-such-page", detail)
     }
 
     /// 404: this node is no home replica of `partition`.
-    pub fn no_such_partition(partition: u32) -> Self {
+    pub(crate) fn no_such_partition(partition: u32) -> Self {
         let detail = format!(
             "this node is no home replica of partition {partition}: /v1/cluster/ring says who is"
         );
@@ -250,13 +250,13 @@ impl Problem {
     }
 
     /// 405: the path has no such method. The router adds `Allow`.
-    pub fn wrong_method(method: &Method, path: &str) -> Self {
+    pub(crate) fn wrong_method(method: &Method, path: &str) -> Self {
         let detail = format!("{path} does not take {method}: use a method named in Allow");
         Self::new(StatusCode::METHOD_NOT_ALLOWED, "method-not-allowed", detail)
     }
 
     /// 404: the key has no value. `context` is that of its tombstone, if there is one.
-    pub fn no_such_key(key: &Key, context: Option<String>) -> Self {
+    pub(crate) fn no_such_key(key: &Key, context: Option<String>) -> Self {
         let detail = format!("there is no value under {key}");
         let mut problem = Self::new(StatusCode::NOT_FOUND, "no-such-key", detail);
         problem.context = context;
@@ -282,7 +282,7 @@ impl Problem {
     }
 
     /// What a client gets when its request for `key` was refused.
-    pub fn from_refusal(refusal: &Refusal, key: &Key) -> Self {
+    pub(crate) fn from_refusal(refusal: &Refusal, key: &Key) -> Self {
         let unavailable = StatusCode::SERVICE_UNAVAILABLE;
         let is_sure = mutant("failed-write-says-nothing-written");
         let counted = |status, kind, required: u8, received: u8, hinted: u8| {
@@ -330,7 +330,7 @@ impl Problem {
     }
 
     /// What a client gets when its write did not begin, since `key` could not be read before it.
-    pub fn nothing_written(refusal: &Refusal, key: &Key) -> Self {
+    pub(crate) fn nothing_written(refusal: &Refusal, key: &Key) -> Self {
         let mut problem = Self::from_refusal(refusal, key);
         problem.detail =
             format!("nothing was written, since what is there must be read first: {refusal}");
@@ -338,7 +338,7 @@ impl Problem {
     }
 
     /// Adds the datacenters that are away, and how to do without them.
-    pub fn with_away(mut self, datacenters: &[&str]) -> Self {
+    pub(crate) fn with_away(mut self, datacenters: &[&str]) -> Self {
         if datacenters.is_empty() {
             return self;
         }
@@ -362,7 +362,7 @@ impl Problem {
     }
 
     /// Returns the document, with the causal context as a field. A batch has no header for it.
-    pub fn body_with_context(&self) -> Value {
+    pub(crate) fn body_with_context(&self) -> Value {
         let mut body = self.body();
         if let Some(token) = &self.context {
             body["context"] = json!(token);

@@ -22,7 +22,7 @@ use crate::service::coordinator::Wanted;
 pub const TTL_MAX_S: u64 = 100 * 365 * 24 * 3600;
 
 /// Highest number of items on a page.
-pub const PAGE_MAX: usize = 1_000;
+pub(crate) const PAGE_MAX: usize = 1_000;
 /// Items on a page without `?limit=`.
 pub(super) const PAGE_DEFAULT: usize = 100;
 
@@ -184,7 +184,7 @@ pub fn wait(text: &str) -> Option<Duration> {
 ///
 /// # Errors
 /// See [`ttl`].
-pub fn ttl_of_json(seconds: f64) -> Result<Duration, Problem> {
+pub(crate) fn ttl_of_json(seconds: f64) -> Result<Duration, Problem> {
     checked_ttl(seconds).map_err(|why| {
         // `Display` would write 1e300 with all its zeros.
         let shown = format!("{seconds:?}");

@@ -86,7 +86,7 @@ pub struct Limits {
 impl Limits {
     /// Reads the limits from `config`. Connections may use half of the system's descriptors; the
     /// rest is for files and other nodes.
-    pub fn from_config(config: &Config) -> Self {
+    pub(crate) fn from_config(config: &Config) -> Self {
         let wanted = config.limits.connections;
         let connections = wanted.min(net::descriptors_max() / 2);
         if connections < wanted {
@@ -157,7 +157,7 @@ impl Server {
     }
 
     /// Returns a function that tells the number of open connections.
-    pub fn connection_counter(&self) -> impl Fn() -> usize + Send + 'static {
+    pub(crate) fn connection_counter(&self) -> impl Fn() -> usize + Send + 'static {
         let connections = self.connections.clone();
         move || connections.count()
     }

@@ -5,7 +5,6 @@ use crate::domain::ring::NodeIndex;
 
 impl Node {
     /// Each count with its name. At rest all are zero, so the simulator finds one that leaks.
-    #[doc(hidden)]
     pub fn work_in_flight(&self) -> Vec<(&'static str, usize)> {
         let (app, view) = (&self.app, self.view());
         let members = (0..view.ring().members().len() as u16).map(NodeIndex);

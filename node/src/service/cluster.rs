@@ -95,7 +95,7 @@ impl Cluster {
 
     /// Writes the ring's fence to `fence`, which each request to other nodes carries.
     #[must_use]
-    pub fn with_fence(self, fence: Arc<AtomicU32>) -> Self {
+    pub(crate) fn with_fence(self, fence: Arc<AtomicU32>) -> Self {
         fence.store(self.view().ring.request_fence(), Ordering::Release);
         Self { fence, ..self }
     }
@@ -132,7 +132,7 @@ impl Cluster {
     }
 
     /// Notes that `node` holds `replica` of `partition`.
-    pub fn note_holder(&self, partition: PartitionId, replica: ReplicaId, node: NodeIndex) {
+    pub(crate) fn note_holder(&self, partition: PartitionId, replica: ReplicaId, node: NodeIndex) {
         if let Some(holder) = self.view().holder_at(partition, replica)
             && holder.swap(node.0, Ordering::Relaxed) != node.0
         {
@@ -142,7 +142,7 @@ impl Cluster {
 
     /// Notes that `node` said that it does not hold `replica` of `partition`, and that it has the
     /// ring `ring`. The next request goes to another node that may hold it.
-    pub fn note_not_holder(
+    pub(crate) fn note_not_holder(
         &self,
         partition: PartitionId,
         replica: ReplicaId,
@@ -164,7 +164,7 @@ impl Cluster {
     }
 
     /// Notes that the member called `name` has a newer ring.
-    pub fn note_newer_ring(&self, name: &str) {
+    pub(crate) fn note_newer_ring(&self, name: &str) {
         let mut newer = self.newer.lock().unwrap_or_else(PoisonError::into_inner);
         if newer.len() < NEWER_MAX && !newer.iter().any(|known| known == name) {
             newer.push_back(name.to_owned());
@@ -174,7 +174,7 @@ impl Cluster {
 
     /// Waits until a member has a newer ring. Returns the name of the one that was noted first. If
     /// it does not answer and is noted again, the others come before it.
-    pub async fn newer_ring(&self) -> String {
+    pub(crate) async fn newer_ring(&self) -> String {
         loop {
             let newer = self.newer.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
             match newer {
@@ -185,7 +185,7 @@ impl Cluster {
     }
 
     /// The connection to a member, in the ring or not. `None` for this node itself.
-    pub fn peer_called(&self, name: &str) -> Option<Peer> {
+    pub(crate) fn peer_called(&self, name: &str) -> Option<Peer> {
         (name != self.name).then(|| (self.connect)(name))
     }
 

@@ -75,7 +75,7 @@ pub enum FoundingError {
 /// # Errors
 /// [`FoundingError::OtherRing`] if the configuration belongs to another cluster, or
 /// [`FoundingError::Unreadable`].
-pub async fn recorded_ring(config: &Config) -> Result<Option<RingState>, FoundingError> {
+pub(crate) async fn recorded_ring(config: &Config) -> Result<Option<RingState>, FoundingError> {
     let recorded = ring_file::load(&config.data).await.map_err(FoundingError::Unreadable)?;
     let Some(recorded) = recorded else { return Ok(None) };
     let record = &recorded.record;
@@ -128,7 +128,7 @@ fn founders(config: &Config) -> Vec<String> {
 ///
 /// # Errors
 /// [`FoundingError`].
-pub async fn find_ring(
+pub(crate) async fn find_ring(
     config: &Config,
     engine: &Engine,
     gossip: &Gossip,
@@ -154,7 +154,7 @@ pub async fn find_ring(
     let holdings = first_holdings(&ring, ring.index_of(&config.node), before);
     let acceptor = Acceptor::default();
     let state = RingState { folder, record: ring.record().clone(), acceptor, holdings };
-    ring_file::save_with(&config.data, &state, &catalog).await.map_err(FoundingError::Write)?;
+    ring_file::save(&config.data, &state, &catalog).await.map_err(FoundingError::Write)?;
     for (partition, holding) in (0..).zip(&state.holdings).filter(|_| event::ARE_READ) {
         if holding.role == Role::Released {
             event::ReplicaOutdated { partition }.note();
@@ -181,7 +181,7 @@ async fn review(
     if !outdated.is_empty() {
         (0..).zip(&mut state.holdings).for_each(|(at, holding)| outdated.apply(at, holding));
         let catalog = recorded_catalog(config).await?;
-        ring_file::save_with(&config.data, &state, &catalog).await.map_err(FoundingError::Write)?;
+        ring_file::save(&config.data, &state, &catalog).await.map_err(FoundingError::Write)?;
         outdated.note_released();
     }
     Ok(state)

@@ -97,7 +97,7 @@ impl Generation {
     }
 
     /// Asks for a raise soon.
-    pub fn request_raise(&self) {
+    pub(crate) fn request_raise(&self) {
         self.requested.notify_one();
     }
 

@@ -168,7 +168,7 @@ impl Gossip {
 
     /// Waits until this member has to stop, since another live process has its name. Returns the
     /// gossip address of that process.
-    pub async fn name_lost(&self) -> SocketAddr {
+    pub(crate) async fn name_lost(&self) -> SocketAddr {
         self.wait(|machine| match machine.join_state() {
             JoinState::NameTaken { gossip } => Some(gossip),
             JoinState::Joining | JoinState::Member | JoinState::Outdated { .. } => None,
@@ -227,7 +227,7 @@ impl Gossip {
     }
 
     /// True if all these members told this one that they have no ring yet.
-    pub fn have_no_ring(&self, names: &[&str]) -> bool {
+    pub(crate) fn have_no_ring(&self, names: &[&str]) -> bool {
         let state = self.inner.lock();
         names.iter().all(|name| state.machine.has_no_ring(name))
     }
@@ -259,7 +259,7 @@ impl Gossip {
     }
 
     /// The seeds without a live member at their addresses.
-    pub fn silent_seeds(&self) -> Vec<Seed> {
+    pub(crate) fn silent_seeds(&self) -> Vec<Seed> {
         let members = self.members();
         let is_live = |address: &SocketAddr| {
             members.iter().any(|m| m.info.gossip == *address && m.health == Health::Up)
@@ -272,14 +272,14 @@ impl Gossip {
     }
 
     /// From now on passes the health of members to `cluster` and their addresses to `peers`.
-    pub fn publish_to(&self, cluster: Arc<Cluster>, peers: Peers) {
+    pub(crate) fn publish_to(&self, cluster: Arc<Cluster>, peers: Peers) {
         let is_first = self.inner.subscribers.set((cluster, peers)).is_ok();
         assert!(is_first, "a node has one cluster");
         self.tell_health();
     }
 
     /// Passes the health and the address of all members on: the ring may have new ones.
-    pub fn tell_health(&self) {
+    pub(crate) fn tell_health(&self) {
         if let Some((cluster, _)) = self.inner.subscribers.get() {
             let view = cluster.view();
             let owners = view.owners().into_iter().map(|node| view.ring().member(node));
@@ -297,7 +297,7 @@ impl Gossip {
     /// Returns a function that finds the address of a member. The cluster keeps it, and gossip
     /// keeps the cluster. A clone of this in it would keep the socket open after the node has
     /// stopped.
-    pub fn find_address(&self) -> impl Fn(&str) -> Option<String> + Send + Sync + use<> {
+    pub(crate) fn find_address(&self) -> impl Fn(&str) -> Option<String> + Send + Sync + use<> {
         let inner = Arc::downgrade(&self.inner);
         move |name| Some(inner.upgrade()?.view(name)?.info.rpc.to_string())
     }
@@ -335,7 +335,7 @@ impl Gossip {
     }
 
     /// Tells other members the number of requests in flight here.
-    pub fn set_load(&self, load: u32) {
+    pub(crate) fn set_load(&self, load: u32) {
         self.inner.lock().machine.update_own(|own| own.load = load);
     }
 

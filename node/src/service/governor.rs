@@ -93,7 +93,7 @@ impl Governor {
     }
 
     /// A turn without a wait, for the few bytes for which clients wait.
-    pub fn turn_now(&self) -> Turn {
+    pub(crate) fn turn_now(&self) -> Turn {
         lock(&self.throttle).turn(time::now())
     }
 
@@ -115,7 +115,7 @@ impl Governor {
     }
 
     /// Takes note of bytes that were moved to or from another datacenter.
-    pub fn wide_spent(&self, bytes: usize) {
+    pub(crate) fn wide_spent(&self, bytes: usize) {
         lock(&self.wide).spent(time::now(), bytes);
     }
 

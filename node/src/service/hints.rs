@@ -76,14 +76,12 @@ pub trait Owners: Send + Sync + 'static {
     }
 
     /// True if a change of N adds or removes the copy that `owner` has of the key.
-    #[doc(hidden)]
     fn is_provisional(&self, _owner: &str, _key: &Key) -> bool {
         false
     }
 
     /// The replica of the key that the member `home` must show that it holds. With an older ring,
     /// it may hold another one, and not know that a lower N has retired that.
-    #[doc(hidden)]
     fn replica_to_confirm(&self, _home: &str, _key: &Key) -> Option<ReplicaId> {
         None
     }

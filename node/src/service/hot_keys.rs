@@ -21,7 +21,7 @@ use crate::runtime::time::{self, Instant};
 pub const SHOWN_MAX: usize = 32;
 
 /// Keys in a table.
-pub const TRACKED_MAX: usize = 256;
+pub(crate) const TRACKED_MAX: usize = 256;
 
 /// One request of so many is counted: a power of two.
 const SAMPLED_OF: u64 = 64;

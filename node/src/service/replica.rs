@@ -267,7 +267,7 @@ impl Replica {
     ///
     /// # Errors
     /// [`Refusal::Storage`]; nothing changed.
-    pub fn store_hint(
+    pub(crate) fn store_hint(
         &self,
         owner: &str,
         key: &Key,

@@ -216,7 +216,7 @@ impl CurrentSecrets {
 ///
 /// # Errors
 /// [`SecretFileError`], which says what to do.
-pub async fn read_for(config: &Config) -> Result<Option<Secrets>, SecretFileError> {
+pub(crate) async fn read_for(config: &Config) -> Result<Option<Secrets>, SecretFileError> {
     if config.has_secret() {
         return read(&config.secret_file).await.map(Some);
     }

@@ -74,7 +74,7 @@ pub struct Progress {
 
 impl Progress {
     /// What the node waits for now.
-    pub fn waiting_for(&self) -> WaitingFor {
+    pub(crate) fn waiting_for(&self) -> WaitingFor {
         let founders = self.gossip.missing(&self.founders).into_iter().map(str::to_owned).collect();
         let seeds = self.silent_seeds.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let is_alone = self.joins_cluster && self.gossip.newest_ring().is_none();

@@ -32,7 +32,6 @@ const HISTORY: Kind = Kind {
 
 impl Engine {
     /// Reads the files. One that is damaged counts as missing.
-    #[doc(hidden)]
     pub async fn load_cluster_ids(&self) -> Result<StoredIds, OpenError> {
         let mut ids = StoredIds::default();
         let mut history = self.read_numbers(&HISTORY, HISTORY_FILE).await?.into_iter();
@@ -44,7 +43,6 @@ impl Engine {
     }
 
     /// Writes the files, durably. The history is first, so that a crash loses no id.
-    #[doc(hidden)]
     pub async fn save_cluster_ids(&self, ids: &StoredIds) -> io::Result<()> {
         let Some(current) = ids.current else { return Ok(()) };
         let mut history = ids.seeds.unwrap_or(0).to_be_bytes().to_vec();

@@ -216,13 +216,11 @@ impl Engine {
     }
 
     /// Frees the room of the reserve for a while, in which writes are refused. False: it has none.
-    #[doc(hidden)]
     pub async fn lend_reserve(&self) -> bool {
         reserve::lend(&self.shared, &self.identity_file).await
     }
 
     /// Says whether the node leaves the ring. Then hints may end while the reserve is missing.
-    #[doc(hidden)]
     pub fn set_leaving(&self, is_leaving: bool) {
         self.shared.commits.with(|pending| pending.is_leaving = is_leaving);
     }
@@ -249,7 +247,6 @@ impl Engine {
     }
 
     /// The number of tables whose file is open, and the most that there may be.
-    #[doc(hidden)]
     pub fn open_tables(&self) -> (usize, usize) {
         self.cache.files.usage()
     }
@@ -568,7 +565,6 @@ impl Engine {
     }
 
     /// The limit on the bytes of hints. Only simulations change it.
-    #[doc(hidden)]
     pub fn hint_limit(&self) -> &std::sync::atomic::AtomicU64 {
         &self.shared.hints.bytes_max
     }
@@ -620,7 +616,6 @@ impl Engine {
     }
 
     /// True if no part of `range` is unverified.
-    #[doc(hidden)]
     pub fn is_verified(&self, range: TokenRange) -> bool {
         let view = self.shared.tree.view();
         let ranges = view.unverified_ranges.ranges();

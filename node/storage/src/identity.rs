@@ -45,7 +45,7 @@ use starling_domain::event;
 use starling_runtime::{fs, rng};
 
 /// Number of epochs that are reserved at a time: one sync for a million actors.
-pub const EPOCH_BLOCK: u64 = 1 << 20;
+pub(crate) const EPOCH_BLOCK: u64 = 1 << 20;
 
 /// The longest name of a cluster or of a member, in bytes.
 pub const NAME_BYTES_MAX: usize = 1024;

@@ -24,13 +24,11 @@ const KIND: Kind = Kind {
 
 impl Engine {
     /// The incomplete partitions, locked.
-    #[doc(hidden)]
     pub fn incomplete(&self) -> MutexGuard<'_, BTreeSet<u32>> {
         self.incomplete.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Reads the file. If it is damaged, all of the ring's `partitions` are incomplete.
-    #[doc(hidden)]
     pub async fn load_incomplete(&self, partitions: u32) -> Result<(), OpenError> {
         let path = self.folder.join(FILE);
         let invalid = |_| OpenError::damaged(&path, 0, "its fields are not valid");
@@ -46,7 +44,6 @@ impl Engine {
     }
 
     /// Notes durably for each of these partitions whether it is incomplete.
-    #[doc(hidden)]
     pub async fn set_incomplete(&self, partitions: Vec<(u32, bool)>) -> io::Result<()> {
         let engine = self.clone();
         self.in_folder(async move {

@@ -64,7 +64,6 @@ mod engine;
 mod error;
 pub mod fsck;
 #[cfg(any(test, fuzzing))]
-#[doc(hidden)]
 pub mod fuzzing;
 mod hints;
 pub mod identity;
@@ -76,13 +75,11 @@ mod loss_mark;
 mod manifest;
 mod opening;
 mod policies_file;
-#[doc(hidden)]
 pub mod quarantine;
 mod recent_writes;
 mod reclaim;
 mod recovery;
 mod refusals;
-#[doc(hidden)]
 pub mod registers;
 mod reserve;
 pub mod ring_file;
@@ -93,9 +90,7 @@ mod stats;
 pub mod table;
 mod tree;
 mod verified;
-#[doc(hidden)]
 pub mod watermarks;
-#[doc(hidden)]
 pub mod witness;
 
 #[cfg(test)]

@@ -21,7 +21,6 @@ const KIND: Kind = Kind {
 
 impl Engine {
     /// Reads the file. `None`: there is none, or it is damaged.
-    #[doc(hidden)]
     pub async fn load_base_policies(&self) -> Result<Option<Catalog>, OpenError> {
         match KIND.read(&self.folder.join(FILE)).await {
             Err(error @ OpenError::Damaged { .. }) => {
@@ -33,7 +32,6 @@ impl Engine {
     }
 
     /// Writes the file, durably.
-    #[doc(hidden)]
     pub async fn save_base_policies(&self, base: &Catalog) -> io::Result<()> {
         let (engine, mut fields) = (self.clone(), Vec::new());
         base.encode(&mut fields);

@@ -28,7 +28,6 @@ use starling_domain::object::Object;
 use starling_runtime::fs::{self, DirEntry, File, OpenMode};
 
 /// The name of the folder in a data folder.
-#[doc(hidden)]
 pub const FOLDER: &str = "quarantine";
 
 /// The most room for unacknowledged values.
@@ -46,21 +45,16 @@ const KIND: Kind = Kind {
 };
 
 /// Keys with their objects.
-#[doc(hidden)]
 pub type Entries = Vec<(Key, Arc<Object>)>;
 
 /// What waits for an operator's acknowledgement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Counts {
     /// Tables that were damaged or missing.
-    #[doc(hidden)]
     pub tables: u64,
     /// Objects that were set aside.
-    #[doc(hidden)]
     pub values: u64,
     /// Objects that were discarded when the quarantine was full.
-    #[doc(hidden)]
     pub overflow: u64,
     value_bytes: u64,
     last_file: u64,
@@ -88,14 +82,12 @@ struct Tail {
 
 impl Engine {
     /// What is in the quarantine and not acknowledged.
-    #[doc(hidden)]
     pub fn quarantined(&self) -> Counts {
         *self.quarantine.counts()
     }
 
     /// Sets those of `entries` aside that have a value, durably. Expired ones are kept too: this
     /// node's clock may be wrong.
-    #[doc(hidden)]
     pub async fn quarantine(&self, mut entries: Entries) -> io::Result<()> {
         entries.retain(|(_, object)| object.collectable_at_ms() != Some(0));
         if entries.is_empty() {
@@ -113,7 +105,6 @@ impl Engine {
 
     /// Accepts the loss of entries, and ends the report of all that is in the quarantine. Returns
     /// what that was.
-    #[doc(hidden)]
     pub async fn acknowledge_quarantine(&self) -> io::Result<Counts> {
         if self.shared.loss.is_set() {
             self.shared.loss.clear();
@@ -274,7 +265,6 @@ impl Counts {
 }
 
 /// Reads a file of a quarantine. It has no entries unless it is a file of values.
-#[doc(hidden)]
 pub async fn read_values(folder: &Path, name: &str) -> Result<Entries, OpenError> {
     let Some((number, _)) = values_name(name) else { return Ok(Vec::new()) };
     let mut path = folder.join(name);

@@ -18,7 +18,6 @@ impl Engine {
     }
 
     /// The same if the keys removed since the last time are one of `share` entries, or more.
-    #[doc(hidden)]
     pub async fn reclaim_removed(&self, share: u64) -> bool {
         let (stats, removals) = (self.stats(), self.shared.tree.removals());
         let is_small = stats.table_bytes + stats.log_bytes < self.shared.options.memtable_bytes / 8;
@@ -27,7 +26,6 @@ impl Engine {
     }
 
     /// Has all that is stored now merged into one level, and the log cut. False: the engine closes.
-    #[doc(hidden)]
     pub async fn begin_compaction(&self) -> bool {
         while !self.shared.try_begin_compaction() {
             if self.shared.commits.is_closing() {
@@ -39,7 +37,6 @@ impl Engine {
     }
 
     /// True until what [`begin_compaction`](Self::begin_compaction) asked for is done.
-    #[doc(hidden)]
     pub fn is_compaction_due(&self) -> bool {
         self.shared.tree.is_reclaiming()
     }

@@ -78,13 +78,11 @@ impl Recovery {
 
 impl Engine {
     /// What is known about the age of the directory.
-    #[doc(hidden)]
     pub fn directory(&self) -> DirectoryState {
         self.recovery.states().present
     }
 
     /// Takes `evidence`, in memory. [`save_directory`](Self::save_directory) makes it durable.
-    #[doc(hidden)]
     pub fn note_evidence(&self, evidence: Evidence) {
         let state = self.change_directory(|state| state.with(evidence, self.recovery.opened_ms));
         if state.findings().is_some() && !mutant("older-folder-is-trusted") {
@@ -95,13 +93,11 @@ impl Engine {
     }
 
     /// Completes when there was evidence since the last call.
-    #[doc(hidden)]
     pub async fn evidence_noted(&self) {
         self.recovery.evidence.notified().await;
     }
 
     /// Changes the state in memory, and returns it.
-    #[doc(hidden)]
     pub fn change_directory(
         &self,
         change: impl FnOnce(DirectoryState) -> DirectoryState,
@@ -112,7 +108,6 @@ impl Engine {
     }
 
     /// Makes the state durable, unless it is.
-    #[doc(hidden)]
     pub async fn save_directory(&self) -> io::Result<()> {
         let States { present, saved } = *self.recovery.states();
         if saved == Some(present) {
@@ -132,7 +127,6 @@ impl Engine {
     /// Moves the hints that last grew at `through_ms` or before to the quarantine, durably. They
     /// may have been delivered since, and their keys deleted. They may also be the last copies of
     /// acked writes.
-    #[doc(hidden)]
     pub async fn retire_hints(&self, through_ms: u64) -> io::Result<()> {
         let owners = self.hint_owners();
         let members = owners.iter().filter(|kept| kept.is_for_member()).map(|kept| &*kept.owner);

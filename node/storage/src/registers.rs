@@ -43,14 +43,12 @@ pub struct Registers {
 
 impl Engine {
     /// The content of the file, locked.
-    #[doc(hidden)]
     pub fn registers(&self) -> MutexGuard<'_, Registers> {
         self.registers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Reads the file. Returns the linearizable buckets that it names; `None`: the folder has had
     /// some, and their names are lost.
-    #[doc(hidden)]
     pub async fn load_registers(&self) -> Result<Option<BTreeSet<String>>, OpenError> {
         let had_registers = self.identity_file.lock().await.as_ref().map(|f| f.has_registers());
         if had_registers != Some(true) {
@@ -75,7 +73,6 @@ impl Engine {
 
     /// Reads all data. Returns the buckets that hold registers, and those of `expected` that hold
     /// nothing else.
-    #[doc(hidden)]
     pub async fn find_register_buckets(
         &self,
         expected: &BTreeSet<String>,
@@ -99,7 +96,6 @@ impl Engine {
     }
 
     /// Notes durably which buckets are linearizable.
-    #[doc(hidden)]
     pub async fn set_register_buckets(&self, buckets: BTreeSet<String>) -> io::Result<()> {
         if self.registers().buckets == buckets {
             return Ok(());
@@ -115,7 +111,6 @@ impl Engine {
     }
 
     /// Changes the file, durably. After an error its content is as before.
-    #[doc(hidden)]
     pub async fn change_registers(
         &self,
         change: impl FnOnce(&mut Registers) + Send + 'static,
@@ -134,15 +129,8 @@ impl Engine {
     }
 
     /// Waits until the log's batch with this [number](super::Ticket::batch) is synced.
-    #[doc(hidden)]
     pub async fn batch_synced(&self, batch: u64) -> Result<(), WriteError> {
         self.shared.commits.synced(batch).await
-    }
-
-    /// True if it is.
-    #[doc(hidden)]
-    pub fn is_batch_synced(&self, batch: u64) -> bool {
-        self.shared.commits.is_durable(batch)
     }
 }
 

@@ -59,13 +59,11 @@ pub async fn load(folder: &Path) -> Result<Option<RingState>, OpenError> {
 }
 
 /// Reads the catalog of the folder's ring. It is empty if there is none.
-#[doc(hidden)]
 pub async fn load_catalog(folder: &Path) -> Result<Catalog, OpenError> {
     Ok(load_all(folder).await?.map(|(_, catalog)| catalog).unwrap_or_default())
 }
 
 /// Decodes the ring from the contents of the file. Returns `None` if they are not valid.
-#[doc(hidden)]
 pub fn parse_record(bytes: &[u8]) -> Option<RingRecord> {
     let (version, fields) = KIND.parse(Path::new(FILE), bytes).ok()?;
     let (state, _) = RingState::decode(&fields, version).ok()?;
@@ -82,17 +80,11 @@ async fn load_all(folder: &Path) -> Result<Option<(RingState, Catalog)>, OpenErr
     RingState::decode(&fields, version).map(Some).map_err(invalid)
 }
 
-/// Writes `state` to the folder, durably, for a ring without a catalog of bucket policies.
+/// Writes `state` and the `catalog` of its ring to the folder, durably.
 ///
 /// # Errors
 /// The error of the disk. Then the earlier state stays.
-pub async fn save(folder: &Path, state: &RingState) -> io::Result<()> {
-    save_with(folder, state, &Catalog::default()).await
-}
-
-/// [`save`] for a ring that has `catalog`.
-#[doc(hidden)]
-pub async fn save_with(folder: &Path, state: &RingState, catalog: &Catalog) -> io::Result<()> {
+pub async fn save(folder: &Path, state: &RingState, catalog: &Catalog) -> io::Result<()> {
     let (mut fields, catalogs) = (state.encode(), [catalog, state.acceptor.catalog()]);
     if catalogs.iter().any(|catalog| catalog.is_recorded()) {
         catalogs.iter().for_each(|catalog| catalog.encode(&mut fields));

@@ -46,7 +46,8 @@ impl Snapshot {
     }
 
     /// The numbers of its tables.
-    pub fn table_numbers(&self) -> Vec<u64> {
+    #[cfg(test)]
+    pub(crate) fn table_numbers(&self) -> Vec<u64> {
         self.view.version.tables().map(|live| live.meta.id).collect()
     }
 }

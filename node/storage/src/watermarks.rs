@@ -27,7 +27,6 @@ const KIND: Kind = Kind {
 };
 
 /// Watermarks by partition.
-#[doc(hidden)]
 pub type ByPartition = BTreeMap<u32, Watermark>;
 
 /// The watermarks of an open folder.
@@ -44,7 +43,6 @@ impl Engine {
 
     /// Reads the file. A folder without one may be of a release that kept none, so its `verified`
     /// partitions may have collected anything. A damaged file is no evidence, and counts as empty.
-    #[doc(hidden)]
     pub async fn load_watermarks(&self, verified: &[u32]) -> Result<(), OpenError> {
         let path = self.folder.join(FILE);
         let invalid = |_| OpenError::damaged(&path, 0, "its fields are not valid");
@@ -69,13 +67,11 @@ impl Engine {
     }
 
     /// The watermark of `partition`.
-    #[doc(hidden)]
     pub fn watermark(&self, partition: u32) -> Watermark {
         self.watermarks().marks.get(&partition).cloned().unwrap_or_default()
     }
 
     /// Changes the watermarks, durably. After an error they are as before.
-    #[doc(hidden)]
     pub async fn change_watermarks(
         &self,
         change: impl FnOnce(&mut ByPartition) + Send + 'static,

@@ -112,7 +112,6 @@ pub fn trust(promise: Promise, path: &Path) {
 
 impl Engine {
     /// Returns a function that says that the node relies on all writes before this call.
-    #[doc(hidden)]
     pub fn promise(&self, promise: Promise) -> impl FnOnce() + use<> {
         let batch = self.shared.witness.last_batch.load(Relaxed);
         move || {

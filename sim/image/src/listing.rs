@@ -12,7 +12,6 @@ const DEPTH_MAX: usize = 256;
 
 impl Image {
     /// All entries with their paths. A folder is empty, and comes before what it has.
-    #[doc(hidden)]
     pub fn listing(&self) -> Vec<(PathBuf, Entry)> {
         let (mut all, mut waiting) = (Vec::new(), vec![(PathBuf::from("/"), &self.root)]);
         while let Some((path, entry)) = waiting.pop() {
@@ -29,7 +28,6 @@ impl Image {
     }
 
     /// Adds an item of a [`listing`](Self::listing). `None`: it cannot be the next of one.
-    #[doc(hidden)]
     pub fn add_listed(&mut self, path: &Path, entry: Entry) -> Option<()> {
         if path.iter().count() > DEPTH_MAX || entry.children().is_some_and(|all| !all.is_empty()) {
             return None;

@@ -101,7 +101,7 @@ impl Evidence {
     /// the other. A node in a datacenter without data counts to the first one.
     ///
     /// While datacenters get and lose data, clients of one still see what others wrote there.
-    pub fn are_near(&self, one: NodeNo, other: NodeNo) -> bool {
+    pub(crate) fn are_near(&self, one: NodeNo, other: NodeNo) -> bool {
         if self.rules.n_changes {
             return self.datacenters.get(one.index()) == self.datacenters.get(other.index());
         }
@@ -116,7 +116,7 @@ impl Evidence {
     }
 
     /// True if datacenters get or lose data.
-    pub fn data_moves_far(&self) -> bool {
+    pub(crate) fn data_moves_far(&self) -> bool {
         self.rules.n_changes && self.datacenters.windows(2).any(|pair| pair[0] != pair[1])
     }
 
@@ -203,14 +203,26 @@ impl Evidence {
     }
 
     /// True if a home replica of `key` may have moved to `node` between these times.
-    pub fn may_have_moved_to(&self, node: NodeNo, key: KeyIndex, from_ns: u64, to_ns: u64) -> bool {
+    pub(crate) fn may_have_moved_to(
+        &self,
+        node: NodeNo,
+        key: KeyIndex,
+        from_ns: u64,
+        to_ns: u64,
+    ) -> bool {
         let is_receiver = |nodes: &Vec<NodeNo>| nodes.len() > 1 && nodes.contains(&node);
         let mut rings = self.rings_met(node, from_ns, to_ns);
         rings.any(|ring| ring.holders[key.0 as usize].iter().any(is_receiver))
     }
 
     /// All states of `key` that a request may have met, each once.
-    pub fn homes_met(&self, key: KeyIndex, asked: NodeNo, from_ns: u64, to_ns: u64) -> Vec<Homes> {
+    pub(crate) fn homes_met(
+        &self,
+        key: KeyIndex,
+        asked: NodeNo,
+        from_ns: u64,
+        to_ns: u64,
+    ) -> Vec<Homes> {
         let Some(info) = self.history.keys.get(key.0 as usize) else { return Vec::new() };
         if self.rings.seen.is_empty() {
             let near = |nodes: &[NodeNo]| {

@@ -32,7 +32,7 @@ use crate::run::cluster::observer_address;
 use starling_harness::report::{Finding, Report, Verdict};
 
 /// Longest time from the start until every node lists every other as up.
-pub const COMPLETE_WITHIN: Duration = Duration::from_secs(15);
+pub(crate) const COMPLETE_WITHIN: Duration = Duration::from_secs(15);
 
 /// The events that the trace keeps.
 const KINDS: &[&str] = &[

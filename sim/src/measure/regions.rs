@@ -40,7 +40,7 @@ pub struct Distance {
 }
 
 /// All rows of the table.
-pub const DISTANCES: [Distance; 7] = [
+pub(crate) const DISTANCES: [Distance; 7] = [
     Distance { name: "one building", round_trip_us: 1_000, loss: 0.0 },
     Distance { name: "Ireland - Frankfurt", round_trip_us: 19_600, loss: 0.0 },
     Distance { name: "Ireland - Frankfurt", round_trip_us: 19_600, loss: 0.01 },

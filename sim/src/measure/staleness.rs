@@ -28,7 +28,7 @@ use super::nodes;
 use crate::run::cluster::observer_address;
 
 /// Times from an ack to the read, in microseconds.
-pub const PAUSES_US: [u64; 5] = [0, 500, 1_000, 2_000, 5_000];
+pub(crate) const PAUSES_US: [u64; 5] = [0, 500, 1_000, 2_000, 5_000];
 
 /// One row of the table: the quorums, and the nodes that clients use.
 #[derive(Clone, Copy, Debug)]

@@ -27,25 +27,25 @@ pub struct Moment(&'static str);
 
 impl Moment {
     /// A node wrote to a file; nothing of it is synced yet.
-    pub const DISK_WRITE: Moment = Moment(world::DiskWrite::NAME);
+    pub(crate) const DISK_WRITE: Moment = Moment(world::DiskWrite::NAME);
     /// A node synced a file, and has acked nothing of it yet.
-    pub const DISK_SYNC: Moment = Moment(world::DiskSync::NAME);
+    pub(crate) const DISK_SYNC: Moment = Moment(world::DiskSync::NAME);
     /// A node created a file, whose name is not durable yet.
-    pub const DISK_CREATE: Moment = Moment(world::DiskCreate::NAME);
+    pub(crate) const DISK_CREATE: Moment = Moment(world::DiskCreate::NAME);
     /// A node synced a folder.
-    pub const DISK_SYNC_DIR: Moment = Moment(world::DiskSyncDir::NAME);
+    pub(crate) const DISK_SYNC_DIR: Moment = Moment(world::DiskSyncDir::NAME);
     /// A node minted a dot for a write, which is on its way to the log and to the other replicas.
-    pub const DOT_MINTED: Moment = Moment(node::DotMinted::NAME);
+    pub(crate) const DOT_MINTED: Moment = Moment(node::DotMinted::NAME);
     /// A node is about to write an edit of its manifest.
-    pub const EDIT_BEGUN: Moment = Moment(node::EditBegun::NAME);
+    pub(crate) const EDIT_BEGUN: Moment = Moment(node::EditBegun::NAME);
     /// A node dropped a hint, since the owner has it.
-    pub const HINT_DELIVERED: Moment = Moment(node::HintDelivered::NAME);
+    pub(crate) const HINT_DELIVERED: Moment = Moment(node::HintDelivered::NAME);
     /// A node asked the others whether it may collect tombstones.
-    pub const COLLECTION_BEGUN: Moment = Moment(node::CollectionBegun::NAME);
+    pub(crate) const COLLECTION_BEGUN: Moment = Moment(node::CollectionBegun::NAME);
     /// A node collected a deleted key.
-    pub const TOMBSTONE_COLLECTED: Moment = Moment(node::TombstoneCollected::NAME);
+    pub(crate) const TOMBSTONE_COLLECTED: Moment = Moment(node::TombstoneCollected::NAME);
     /// A client heard the ack of its write.
-    pub const CLIENT_ACKED: Moment = Moment(world::ClientAcked::NAME);
+    pub(crate) const CLIENT_ACKED: Moment = Moment(world::ClientAcked::NAME);
 
     /// A node that starts has replayed a segment of its log.
     pub(crate) const REPLAYED: Moment = Moment(node::SegmentReplayed::NAME);
@@ -59,7 +59,7 @@ impl Moment {
         [Self::DISK_WRITE, Self::DISK_SYNC, Self::DISK_CREATE, Self::DISK_SYNC_DIR];
 
     /// The events of nodes after which a crash has the most to lose.
-    pub const OF_NODES: [Moment; 8] = [
+    pub(crate) const OF_NODES: [Moment; 8] = [
         Self::DISK_WRITE,
         Self::DISK_SYNC,
         Self::DISK_CREATE,
@@ -72,7 +72,7 @@ impl Moment {
 
     /// The same while the ring changes. The node gave a replica away, took one over, or voted, and
     /// is about to say so; or it removed the data of a partition that it gave away.
-    pub const OF_RINGS: [Moment; 4] = [
+    pub(crate) const OF_RINGS: [Moment; 4] = [
         Moment(node::ReplicaGiven::NAME),
         Moment(node::ReplicaTaken::NAME),
         Moment(node::PartitionRemoved::NAME),

@@ -55,7 +55,7 @@ pub use starling_harness::plan::{At, Expect, Length, Link, Links, PlanError, Tri
 pub const VERSION: u32 = starling_harness::plan::VERSION;
 
 /// The longest period of anti-entropy that a node accepts, a day: no exchange is due within a run.
-pub const NEVER_MS: u64 = 86_400_000;
+pub(crate) const NEVER_MS: u64 = 86_400_000;
 
 /// One node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -270,7 +270,7 @@ impl Settings {
 
     /// False if replicas are compared only where something is unverified. Then hints and read
     /// repair alone make them equal.
-    pub fn has_anti_entropy(&self) -> bool {
+    pub(crate) fn has_anti_entropy(&self) -> bool {
         self.anti_entropy_ms != Some(NEVER_MS)
     }
 

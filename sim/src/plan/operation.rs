@@ -119,7 +119,7 @@ impl Operation {
 
 impl Action {
     /// True if it reads many keys.
-    pub const fn is_listing(self) -> bool {
+    pub(crate) const fn is_listing(self) -> bool {
         matches!(self, Action::List { .. } | Action::ListBucket { .. })
     }
 

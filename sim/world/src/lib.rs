@@ -33,21 +33,16 @@
 //! a sandbox: the code that it runs is trusted.
 
 #[cfg(madsim)]
-#[doc(hidden)]
 pub mod aim;
 #[cfg(madsim)]
-#[doc(hidden)]
 pub mod allocator;
 #[cfg(madsim)]
-#[doc(hidden)]
 pub mod branch;
 #[cfg(madsim)]
-#[doc(hidden)]
 pub mod capture;
 #[cfg(madsim)]
 pub mod clock;
 #[cfg(madsim)]
-#[doc(hidden)]
 pub mod debugger;
 #[cfg(madsim)]
 pub mod disk;
@@ -66,17 +61,14 @@ pub mod mutant;
 #[cfg(madsim)]
 pub mod net;
 #[cfg(madsim)]
-#[doc(hidden)]
 pub mod post_mortem;
 #[cfg(madsim)]
 pub mod process;
 #[cfg(madsim)]
-#[doc(hidden)]
 pub mod pulse;
 #[cfg(madsim)]
 pub mod rare;
 #[cfg(madsim)]
-#[doc(hidden)]
 pub mod reseed;
 #[cfg(madsim)]
 pub mod rng;
@@ -85,12 +77,10 @@ pub mod signal;
 #[cfg(madsim)]
 mod slab;
 #[cfg(madsim)]
-#[doc(hidden)]
 pub mod spin;
 #[cfg(madsim)]
 pub mod system;
 #[cfg(madsim)]
-#[doc(hidden)]
 pub mod tap;
 #[cfg(madsim)]
 pub mod task;
@@ -101,7 +91,6 @@ pub mod time;
 #[cfg(madsim)]
 pub mod trace;
 #[cfg(madsim)]
-#[doc(hidden)]
 pub mod volume;
 #[cfg(madsim)]
 pub mod world;

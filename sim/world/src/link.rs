@@ -102,7 +102,6 @@ pub fn block(from: MachineId, to: MachineId, blocked: bool) {
 }
 
 /// Drops the packets of the link that carry more than `bytes`, in silence. `None`: no limit.
-#[doc(hidden)]
 pub fn limit_payload(from: MachineId, to: MachineId, bytes: Option<usize>) {
     world::with(|w| w.links.link(from, to).payload_max = bytes);
 }

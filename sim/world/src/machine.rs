@@ -59,7 +59,6 @@ pub fn add_alias(machine: MachineId, alias: &str) {
 }
 
 /// Leaves what the machine's programs [note](crate::event::note) out of the trace.
-#[doc(hidden)]
 pub fn mute(machine: MachineId) {
     world::with(|w| w.machine_mut(machine).is_muted = true);
 }
@@ -149,7 +148,6 @@ pub fn exited(machine: MachineId) -> bool {
 }
 
 /// True once the machine has sent a packet to another one.
-#[doc(hidden)]
 pub fn has_contacts(machine: MachineId) -> bool {
     world::with(|w| w.machine(machine).has_contacts)
 }

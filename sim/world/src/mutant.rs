@@ -37,7 +37,6 @@ pub fn switch_on(name: &'static str) {
 }
 
 /// Like [`switch_on`], for all code on this thread, which has no world.
-#[doc(hidden)]
 pub fn switch_on_without_world(name: &'static str) {
     MODE.set(Mode::OnWithoutWorld(names_in(name)));
 }

@@ -8,7 +8,7 @@ pub struct MachineId(pub(crate) u32);
 
 impl MachineId {
     /// The harness. It has a clock and tasks, but no address and no disk, and it never dies.
-    pub const HARNESS: MachineId = MachineId(0);
+    pub(crate) const HARNESS: MachineId = MachineId(0);
 
     /// Returns the number: 0 for the harness, then 1, 2, … in the order of
     /// [`add`](crate::machine::add).
@@ -28,7 +28,7 @@ pub struct ProcessId {
 
 impl ProcessId {
     /// The harness.
-    pub const HARNESS: ProcessId = ProcessId { machine: MachineId::HARNESS, epoch: 0 };
+    pub(crate) const HARNESS: ProcessId = ProcessId { machine: MachineId::HARNESS, epoch: 0 };
 }
 
 /// Returns the process of the running task; [`ProcessId::HARNESS`] in tasks of the harness. The

@@ -31,7 +31,6 @@ pub fn switch_on(name: &'static str) {
 }
 
 /// Like [`switch_on`], on a thread that has no world. Only knobs work there.
-#[doc(hidden)]
 pub fn switch_on_without_world(name: &'static str, seed: u64) {
     let number = rng::stream(seed, name, &[]).random();
     KNOBS.with_borrow_mut(|knobs| knobs.push(Knob { name, number, is_used: false }));
@@ -59,7 +58,6 @@ pub async fn pause(name: &'static str) {
 }
 
 /// A random number that is the same throughout a run, if the run has switched `name` on.
-#[doc(hidden)]
 pub fn knob(name: &'static str) -> Option<u32> {
     let (number, was_used) = KNOBS.with_borrow_mut(|knobs| {
         let knob = knobs.iter_mut().find(|knob| knob.name == name)?;

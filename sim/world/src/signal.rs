@@ -33,7 +33,6 @@ pub async fn shutdown() -> std::io::Result<()> {
 }
 
 /// Makes a request to stop reach the current program of `machine` as the signal `number`.
-#[doc(hidden)]
 pub fn choose(machine: MachineId, number: i32) {
     world::with(|w| {
         if let Some(running) = &mut w.machine_mut(machine).process {
@@ -43,7 +42,6 @@ pub fn choose(machine: MachineId, number: i32) {
 }
 
 /// The signal that was [chosen](choose) for the calling process.
-#[doc(hidden)]
 pub fn chosen() -> Option<i32> {
     world::with(|w| w.machine(w.current().machine).process.as_ref()?.stop_signal)
 }

@@ -16,7 +16,6 @@ use crate::time;
 use crate::world;
 
 /// Does nothing: in production it only changes the order of tasks, which is random here.
-#[doc(hidden)]
 pub async fn requeue_if_busy() {}
 
 /// The task was aborted, or its process is ending.

@@ -44,7 +44,6 @@ pub struct Event {
 
 impl Event {
     /// Its name and numbers, to be read as a typed event.
-    #[doc(hidden)]
     #[inline]
     pub fn packed(&self) -> Packed<'static> {
         Packed { name: self.kind, numbers: [self.a, self.b] }
@@ -148,13 +147,11 @@ impl Trace {
     }
 
     /// Returns what is left of the machines, by their numbers.
-    #[doc(hidden)]
     pub fn remains(&self) -> &[Remains] {
         &self.remains
     }
 
     /// The packets of the run, if they were recorded.
-    #[doc(hidden)]
     pub const fn capture(&self) -> &Capture {
         &self.capture
     }
@@ -253,7 +250,6 @@ pub fn emit(kind: &'static str, a: u64, b: u64) {
 }
 
 /// The same for a typed event.
-#[doc(hidden)]
 pub fn add(event: Packed<'static>) {
     world::with(|w| w.emit(w.current(), event));
 }
@@ -294,14 +290,12 @@ pub fn count(kind: &str) -> u64 {
 }
 
 /// Returns the events of `kind` in `process` that were kept so far, oldest first.
-#[doc(hidden)]
 pub fn events_of(process: ProcessId, kind: &str) -> Vec<Event> {
     let is_wanted = |event: &&Event| event.process == process && event.kind == kind;
     world::with(|w| w.trace.events().filter(is_wanted).copied().collect())
 }
 
 /// Lets `read` look at the trace so far. It must not call into the world.
-#[doc(hidden)]
 pub fn so_far<R>(read: impl FnOnce(&Trace) -> R) -> R {
     world::with(|w| read(&w.trace))
 }

@@ -68,7 +68,6 @@ impl Rights {
     }
 
     /// True if the rights cover reading some key of `bucket`.
-    #[doc(hidden)]
     pub fn read_any_of(&self, bucket: &str) -> bool {
         self.read.iter().any(|pattern| pattern.covers(bucket, &pattern.prefix))
     }

@@ -103,7 +103,7 @@ impl Secret {
     }
 
     /// Key that signs access tokens.
-    pub fn token_key(&self) -> [u8; 32] {
+    pub(crate) fn token_key(&self) -> [u8; 32] {
         self.token_key
     }
 

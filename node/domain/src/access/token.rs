@@ -28,7 +28,7 @@ use starling_runtime::mutant;
 pub const PREFIX: &str = "starling_access_";
 
 /// Highest number of characters in an access token. Request headers have room for it.
-pub const ACCESS_TOKEN_BYTES_MAX: usize = 4096;
+pub(crate) const ACCESS_TOKEN_BYTES_MAX: usize = 4096;
 
 /// Highest number of bytes in the name of an access token.
 pub const NAME_BYTES_MAX: usize = 64;
@@ -123,7 +123,6 @@ impl AccessToken {
     }
 
     /// Reads what a token claims, without checking its signature. Only for a client's own token.
-    #[doc(hidden)]
     pub fn claims(text: &str) -> Option<Self> {
         let bytes = URL_SAFE_NO_PAD.decode(text.strip_prefix(PREFIX)?).ok()?;
         Self::decode(bytes.split_last_chunk::<MAC_BYTES>()?.0).ok()
@@ -186,7 +185,6 @@ impl LastAccessToken {
     }
 
     /// Verifies the last accepted token again, for a request that is still running.
-    #[doc(hidden)]
     pub fn verify_again(&self, secrets: &Secrets, now_s: u64) -> Result<AccessToken, Refused> {
         let last = self.last.as_ref().ok_or(Refused::Invalid)?;
         AccessToken::verify(&String::from_utf8_lossy(&last.text), secrets, now_s)

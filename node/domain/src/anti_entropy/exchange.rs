@@ -182,7 +182,6 @@ impl Exchange {
     }
 
     /// True if it does not skip recent writes.
-    #[doc(hidden)]
     pub fn is_thorough(&self) -> bool {
         self.thorough
     }

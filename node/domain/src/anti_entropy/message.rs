@@ -19,13 +19,13 @@ use crate::key::Key;
 use crate::object::Object;
 
 /// Most partitions that one question compares.
-pub const ROOTS_MAX: usize = 256;
+pub(crate) const ROOTS_MAX: usize = 256;
 /// Most hashes in one answer: 64 KiB.
 pub const HASHES_MAX: usize = 8192;
 /// Most keys that one question lists.
 pub const KEYS_MAX: usize = 512;
 /// Most runs of nodes in one question.
-pub const SPANS_MAX: usize = 64;
+pub(crate) const SPANS_MAX: usize = 64;
 /// A message takes no further object once its objects have this many bytes.
 pub const OBJECTS_BYTES: usize = 64 << 10;
 

@@ -43,7 +43,6 @@ pub mod answering;
 pub mod exchange;
 pub mod message;
 pub mod partition_tree;
-#[doc(hidden)]
 pub mod partners;
 mod region;
 pub mod schedule;
@@ -110,7 +109,7 @@ impl PartitionRange {
     }
 
     /// First and last token that belong to the nodes `first` to `last` of `level`.
-    pub fn tokens_of(&self, level: u8, first: u32, last: u32) -> (Token, Token) {
+    pub(crate) fn tokens_of(&self, level: u8, first: u32, last: u32) -> (Token, Token) {
         let shift = self.bits - u32::from(level);
         let start = |node: u32| self.first.0 | u64::from(node).checked_shl(shift).unwrap_or(0);
         let width_minus_one = u64::MAX.checked_shr(64 - shift).unwrap_or(0);

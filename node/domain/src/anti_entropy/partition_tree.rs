@@ -39,7 +39,7 @@ use starling_runtime::time::Instant;
 pub const RECENT: Duration = Duration::from_secs(2);
 
 /// Number of recent writes that a partition remembers, 16 bytes each.
-pub const RECENT_MAX: usize = 64;
+pub(crate) const RECENT_MAX: usize = 64;
 
 /// Number of keys that are noted while a page is read. After more writes the page is read again.
 const NOTED_MAX: usize = 4096;
@@ -106,13 +106,11 @@ impl PartitionTree {
     }
 
     /// The census; `None` until the first build is ready.
-    #[doc(hidden)]
     pub fn census(&self) -> Option<&Census> {
         self.tree.as_ref().map(|_| &self.census)
     }
 
     /// The first and last token of each range that may have keys of `bucket`; `None`: unknown.
-    #[doc(hidden)]
     pub fn ranges_of(&self, bucket: &str) -> Option<Vec<(Token, Token)>> {
         Some(self.census.ranges(&self.section, bucket, self.tree.as_ref()?.keys()))
     }
@@ -142,7 +140,6 @@ impl PartitionTree {
     }
 
     /// [`change`](Self::change), with all that the census counts.
-    #[doc(hidden)]
     pub fn replace(
         &mut self,
         key: &Key,
@@ -228,7 +225,6 @@ impl PartitionTree {
     }
 
     /// [`end_page`](Self::end_page), with all that the census counts.
-    #[doc(hidden)]
     pub fn add_page(&mut self, entries: &[(Key, Footprint)]) -> Progress {
         let Some(building) = &mut self.building else { return Progress::Abandoned };
         let Some(mut noted) = building.noted.take() else { return Progress::Abandoned };

@@ -8,7 +8,6 @@ use crate::key::{Key, Token};
 
 impl Region {
     /// The ranges of its keys in `partition`, in order.
-    #[doc(hidden)]
     pub fn key_ranges(&self, partition: &PartitionRange) -> Vec<(Bound<Key>, Bound<Key>)> {
         let mut ranges = Vec::new();
         for (first, last) in &self.spans {

@@ -455,7 +455,6 @@ impl Schedule {
 
     /// Notes that `with` holds keys of `partition` back until its own exchange. That one may wait
     /// for this node to get the data of other datacenters, so this node must not wait in turn.
-    #[doc(hidden)]
     pub fn note_withheld(&mut self, partition: u32, with: NodeIndex) {
         if let Some(comparison) = self.comparisons.get_mut(&(partition, with.0)) {
             comparison.is_withheld = !mutant("unverified-copies-wait-for-each-other");
@@ -463,7 +462,6 @@ impl Schedule {
     }
 
     /// Notes that a request of the exchange of `partition` got no response from `with`.
-    #[doc(hidden)]
     pub fn note_broken(&mut self, now: Instant, partition: u32, with: NodeIndex) {
         if let Some(comparison) = self.comparisons.get_mut(&(partition, with.0)) {
             comparison.broken_at.get_or_insert(now);
@@ -471,7 +469,6 @@ impl Schedule {
     }
 
     /// The other side of each such exchange that has not succeeded since, and when it broke.
-    #[doc(hidden)]
     pub fn broken(&self) -> impl Iterator<Item = (NodeIndex, Instant)> + '_ {
         let ours = self.comparisons.iter().filter(|(_, comparison)| comparison.is_ours());
         ours.filter_map(|((_, with), comparison)| Some((NodeIndex(*with), comparison.broken_at?)))

@@ -23,23 +23,23 @@ use crate::knob;
 use starling_runtime::mutant;
 
 /// Depth of the deepest tree.
-pub const LEVEL_MAX: u8 = 14;
+pub(crate) const LEVEL_MAX: u8 = 14;
 
 /// Levels that an exchange goes down at once: 128 hashes, 1 KiB, for each node that differs.
-pub const LEVEL_STEP: u8 = 7;
+pub(crate) const LEVEL_STEP: u8 = 7;
 
 /// Number of keys that a leaf should hold at most.
-pub const LEAF_KEYS: u64 = 64;
+pub(crate) const LEAF_KEYS: u64 = 64;
 
 /// Every tree has at least 2^7 leaves. Trees that grew from depth 0 to 4 to 7 took two scans of all
 /// data while a cluster was filled, and a fifth of the CPU. 1 KiB for each partition is cheaper.
-pub const BITS_MIN: u8 = LEVEL_STEP;
+pub(crate) const BITS_MIN: u8 = LEVEL_STEP;
 
 /// All depths that a tree can have.
 const DEPTHS: [u8; 5] = [0, 4, 7, 11, LEVEL_MAX];
 
 /// Depth of the tree of `keys` keys.
-pub fn bits_for(keys: u64) -> u8 {
+pub(crate) fn bits_for(keys: u64) -> u8 {
     let leaf_keys = knob::LEAF_KEYS.or(LEAF_KEYS as usize) as u64;
     DEPTHS.into_iter().find(|bits| keys <= leaf_keys << bits).unwrap_or(LEVEL_MAX)
 }
@@ -64,7 +64,7 @@ impl Tree {
     }
 
     /// Creates an empty tree that has room for about `keys` keys.
-    pub fn for_keys(keys: u64) -> Self {
+    pub(crate) fn for_keys(keys: u64) -> Self {
         Self::new(bits_for(keys).max(BITS_MIN))
     }
 
@@ -79,7 +79,7 @@ impl Tree {
     }
 
     /// True if the tree has too few leaves for its keys.
-    pub fn is_too_small(&self) -> bool {
+    pub(crate) fn is_too_small(&self) -> bool {
         self.bits < bits_for(self.keys)
     }
 

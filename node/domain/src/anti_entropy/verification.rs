@@ -90,7 +90,6 @@ pub fn reconcile(
 
 /// Like [`reconcile`], but drops a value only on evidence of its delete. `collected`: the
 /// watermarks of the verified ones among `others`, joined.
-#[doc(hidden)]
 pub fn reconcile_under(
     collected: &Watermark,
     policy: Policy,

@@ -15,7 +15,6 @@ mod session;
 
 use std::time::Duration;
 
-#[doc(hidden)]
 pub use self::{
     holder::{Backlog, Delivery, Hint, Holder, Removal},
     machine::{Machine, Progress},

@@ -30,7 +30,6 @@ use super::super::ring::NodeIndex;
 use super::answers;
 
 /// Stands for all buckets in a listing. No bucket has this name.
-#[doc(hidden)]
 pub const ALL_BUCKETS: &str = "";
 
 /// Name of the cursor that ends a partition in a listing of all buckets. It is no key's raw form.
@@ -59,7 +58,6 @@ impl Cursor {
     /// Skips keys of this token that lack `prefix`. `None`: no key with it follows.
     ///
     /// The name in the result may be no key's.
-    #[doc(hidden)]
     pub fn skip_to(self, prefix: &str) -> Option<Self> {
         if self.name.starts_with(prefix) {
             return Some(self);
@@ -75,7 +73,6 @@ impl Cursor {
 
     /// The cursor for a client that may see only names with `prefix`. No key with the prefix lies
     /// between the two.
-    #[doc(hidden)]
     pub fn shown(self, prefix: &str) -> Option<Self> {
         match self.name.starts_with(prefix) {
             true => Some(self),
@@ -85,7 +82,6 @@ impl Cursor {
     }
 
     /// The cursor behind `key`, in a listing of `bucket` that includes it.
-    #[doc(hidden)]
     pub fn at(bucket: &str, key: &Key) -> Self {
         let name = if bucket == ALL_BUCKETS { key.raw() } else { key.name().as_bytes() };
         Self { token: key.token(), name: String::from_utf8_lossy(name).into() }
@@ -190,7 +186,6 @@ impl BucketListing {
     }
 
     /// Marks a replica's page of all buckets as such: it always ends with a cursor that has a name.
-    #[doc(hidden)]
     pub fn mark(&self, mut page: BucketPage) -> BucketPage {
         if self.is_of_all() && page.next.is_none() {
             page.next = Some(Cursor { token: self.last, name: END.to_owned() });
@@ -205,7 +200,6 @@ impl BucketListing {
     }
 
     /// Like [`merge`](Self::merge), with a policy for each key.
-    #[doc(hidden)]
     pub fn merge_by(
         &self,
         policy: impl Fn(&Key) -> Policy,
@@ -223,7 +217,6 @@ impl BucketListing {
 
 impl BucketPage {
     /// Undoes [`BucketListing::mark`]. `None`: the page has no mark, and must not count.
-    #[doc(hidden)]
     pub fn unmark(self) -> Option<Self> {
         let next = self.next.filter(|next| !next.name.is_empty())?;
         Some(Self { entries: self.entries, next: (next.name != END).then_some(next) })

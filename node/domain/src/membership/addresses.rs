@@ -26,7 +26,6 @@ impl SeedNodes {
     }
 }
 
-#[doc(hidden)]
 impl Machine {
     /// Replaces the addresses of the `seeds`, of which some are `unresolved`. The `others` are
     /// asked too, but say nothing about where this node belongs.

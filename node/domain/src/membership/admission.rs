@@ -29,7 +29,6 @@ const STRANGERS_MAX: usize = 64;
 const STRANGER_INTERVALS: u32 = 20;
 
 /// A node of another cluster of the same name.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Stranger {
     /// Where its datagrams come from.
@@ -61,7 +60,6 @@ pub(super) struct Admission {
     strangers: BTreeMap<SocketAddr, Stranger>,
 }
 
-#[doc(hidden)]
 impl Machine {
     /// The nodes of other clusters that were refused lately.
     pub fn strangers(&self, now: Instant) -> impl Iterator<Item = &Stranger> {

@@ -25,12 +25,10 @@ const CALLED_WITHIN: u32 = 5;
 const FORMER_MAX: usize = 32;
 
 /// The id of a cluster.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ClusterId(pub u64);
 
 /// What a data directory knows of its cluster.
-#[doc(hidden)]
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 #[non_exhaustive]
 pub struct StoredIds {
@@ -79,7 +77,6 @@ impl fmt::Display for ClusterId {
     }
 }
 
-#[doc(hidden)]
 impl Machine {
     /// Takes the ids of the directory and of the configuration, which lists these `seeds`.
     pub fn start_with_ids(

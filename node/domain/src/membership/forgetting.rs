@@ -65,7 +65,6 @@ impl Forgotten {
 
 impl Machine {
     /// Lets `is_early` decide in each round whether a proxy is forgotten early. For simulations.
-    #[doc(hidden)]
     pub fn forget_early_if(&mut self, is_early: fn() -> bool) {
         self.forgotten.is_early = Some(is_early);
     }

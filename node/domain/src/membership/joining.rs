@@ -52,7 +52,6 @@ pub(super) enum Choice {
 impl Machine {
     /// A node with another id that this one's seeds lead to, while this one hears no majority of
     /// the storage nodes, the `owners`. Only an operator can say which cluster is its own.
-    #[doc(hidden)]
     pub fn doubt(&self, owners: &[&str], now: Instant) -> Option<&Stranger> {
         let stranger = self.strangers(now).find(|one| one.shares_seeds)?;
         let is_up =

@@ -58,7 +58,6 @@ mod cluster_id;
 mod datacenters;
 mod forgetting;
 #[cfg(any(test, fuzzing))]
-#[doc(hidden)]
 pub mod fuzzing;
 mod joining;
 mod members;
@@ -84,9 +83,7 @@ use std::time::Duration;
 
 use rand::Rng;
 
-#[doc(hidden)]
 pub use admission::Stranger;
-#[doc(hidden)]
 pub use cluster_id::{ClusterId, StoredIds};
 pub use types::{
     Counters, DropReason, Effects, Event, Health, JoinState, MEMBERS_MAX, MemberInfo, Options,
@@ -322,7 +319,6 @@ impl Machine {
     }
 
     /// The members that were heard to have the ring `number`.
-    #[doc(hidden)]
     pub fn having_ring(&self, number: RingNumber) -> Vec<Arc<str>> {
         let having = self.members.values().filter(|entry| entry.ring == Some(number.word()));
         having.map(|entry| entry.record.info.name.clone()).collect()
@@ -330,7 +326,6 @@ impl Machine {
 
     /// The newest ring that this node can still get: from a member that is not down, or from a
     /// process that was heard lately.
-    #[doc(hidden)]
     pub fn reachable_ring(&self, now: Instant) -> RingNumber {
         let may_respond =
             |entry: &&Entry| entry.health != Health::Down || mutant("start-waits-for-a-dead-node");
@@ -339,8 +334,7 @@ impl Machine {
     }
 
     /// The newest ring of any process that was heard lately. One that is starting counts too.
-    #[doc(hidden)]
-    pub fn recent_ring(&self, now: Instant) -> RingNumber {
+    pub(crate) fn recent_ring(&self, now: Instant) -> RingNumber {
         let is_recent = |at: Instant| now <= at + self.options.interval * RECENT_RING_INTERVALS;
         self.recent_ring.filter(|(_, at)| is_recent(*at)).map(|(ring, _)| ring).unwrap_or_default()
     }
@@ -352,7 +346,6 @@ impl Machine {
 
     /// True while a member, or one of `names`, may be about to tell its ring for the first time.
     /// The first one to respond may be on an empty folder too, and know less than a remote one.
-    #[doc(hidden)]
     pub fn awaits_rings(&self, names: &[&str], now: Instant) -> bool {
         let is_unknown = |name: &&str| self.members.get(hash_of(name)).is_none();
         let asked_at = self.belonging.adopted_at.or(self.own_name.listening_since()).unwrap_or(now);
@@ -468,7 +461,6 @@ impl Machine {
     }
 
     /// Sends the own record to some members at once, which pass it on.
-    #[doc(hidden)]
     pub fn announce(&mut self, out: &mut Effects) {
         if !self.is_member() {
             return;
@@ -517,7 +509,6 @@ impl Machine {
     /// Notes a pause that `now` has not counted. The others get a heartbeat at once, and suspicions
     /// that have waited in the socket are not taken. That is brief, since a step of the wall clock
     /// looks the same.
-    #[doc(hidden)]
     pub fn notice_suspend(&mut self, now: Instant) {
         self.counters.pauses += 1;
         self.round_due = self.round_due.min(now);
@@ -526,7 +517,6 @@ impl Machine {
 
     /// Notes that the next datagram may have `waited` in the socket, because receiving has failed.
     /// After more than an interval, its suspicions are as outdated as those after a pause.
-    #[doc(hidden)]
     pub fn notice_backlog(&mut self, now: Instant, waited: Duration) {
         if waited > self.options.interval && !mutant("gossip-backlog-is-taken-for-news") {
             self.recovering_until = self.recovering_until.max(now + self.options.interval);

@@ -191,7 +191,6 @@ impl Machine {
 
     /// Lets `is_due` decide in each round whether a helper pings some member. For simulations:
     /// gossip alone rarely leaves a helper anything to do.
-    #[doc(hidden)]
     pub fn ping_needlessly_if(&mut self, is_due: fn() -> bool) {
         self.pings_needlessly = Some(is_due);
     }

@@ -27,7 +27,6 @@ const RECORD_INTERVALS: u32 = 4;
 
 impl MemberInfo {
     /// True if only the ring knows this member. It has no addresses and no id then.
-    #[doc(hidden)]
     pub fn is_placeholder(&self) -> bool {
         self.gossip == NOWHERE && self.rpc.is_empty()
     }
@@ -35,7 +34,6 @@ impl MemberInfo {
 
 impl Machine {
     /// Sets the storage nodes of the ring.
-    #[doc(hidden)]
     pub fn expect_members<'a>(&mut self, owners: impl Iterator<Item = &'a Member>, now: Instant) {
         let mut before = std::mem::take(&mut self.unheard);
         for owner in owners.filter(|_| !mutant("unheard-owner-is-never-down")) {

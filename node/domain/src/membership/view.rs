@@ -53,13 +53,11 @@ impl Machine {
     }
 
     /// The other member called `name`, even if only the ring knows it.
-    #[doc(hidden)]
     pub fn view_or_placeholder(&self, name: &str, now: Instant) -> Option<View> {
         self.members.get(hash_of(name)).map(|entry| self.view_of(entry, now))
     }
 
     /// The names of the other members that were heard, and can hold data.
-    #[doc(hidden)]
     pub fn storing_members(&self) -> impl Iterator<Item = &Arc<str>> {
         let heard = self.members.values().filter(|entry| entry.health != Health::Unknown);
         let infos = heard.map(|entry| &entry.record.info);

@@ -17,7 +17,6 @@ const ROUND: u64 = 0;
 /// The version of an adopted value.
 const ADOPTED: u64 = 1;
 
-#[doc(hidden)]
 impl Object {
     /// This plain object as a register. Of several values it has the one that was written last.
     #[must_use]

@@ -78,7 +78,7 @@ impl Default for Pruning {
 impl Pruning {
     /// True if a context holds half of the actors that are kept. Another replica's context may be
     /// longer, so actors have to be protected from here on.
-    pub fn is_half_full(&self, context: &CausalContext) -> bool {
+    pub(crate) fn is_half_full(&self, context: &CausalContext) -> bool {
         context.len() >= self.actors_max / 2
     }
 }

@@ -14,18 +14,15 @@ use crate::register::{Ballot, Proposal, Register, Writer};
 const VERSIONS: NodeId = NodeId(1);
 
 /// The actor that stands for `version`.
-#[doc(hidden)]
 pub const fn actor_of(version: u64) -> Actor {
     Actor { node: VERSIONS, epoch: version }
 }
 
 /// The version that `actor` stands for; `None`: it is a process.
-#[doc(hidden)]
 pub fn version_of(actor: Actor) -> Option<u64> {
     (actor.node == VERSIONS).then_some(actor.epoch)
 }
 
-#[doc(hidden)]
 impl Object {
     /// A register that has promised `ballot`, and accepted nothing.
     pub fn promise(ballot: Ballot) -> Self {

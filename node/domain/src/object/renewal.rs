@@ -44,16 +44,12 @@ const TIME_MS_MAX: u64 = 1 << 46;
 
 /// A new expiry for the values of a key.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub struct Renewal {
     /// The new expiry, in Unix milliseconds.
-    #[doc(hidden)]
     pub expires_at_ms: u64,
     /// The wall clock of the node, in Unix milliseconds.
-    #[doc(hidden)]
     pub now_ms: u64,
     /// Any number that is likely to differ between concurrent requests.
-    #[doc(hidden)]
     pub tiebreak: u16,
 }
 
@@ -64,7 +60,6 @@ pub(crate) fn mentions_renewals(context: &CausalContext) -> bool {
 
 impl Object {
     /// Renews the values that are visible now. Expired values stay expired.
-    #[doc(hidden)]
     pub fn renew(&mut self, renewal: Renewal) {
         let Renewal { expires_at_ms, now_ms, tiebreak } = renewal;
         let next_ms = |stamp: u64| (stamp >> TIEBREAK_BITS) + 1;
@@ -79,7 +74,6 @@ impl Object {
     }
 
     /// True if a sibling was renewed.
-    #[doc(hidden)]
     pub fn is_renewed(&self) -> bool {
         !self.renewals.is_empty()
     }

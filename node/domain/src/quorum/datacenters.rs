@@ -66,7 +66,6 @@ impl RingRecord {
 
     /// True if a change of N that is under way adds or removes `replica`. It is dropped without a
     /// hand-over if the change is cancelled, or when it ends.
-    #[doc(hidden)]
     pub fn is_provisional(&self, replica: ReplicaId) -> bool {
         let Some(Resize { datacenter, from, to, .. }) = self.resize else { return false };
         let mut changing = self.slots_in(datacenter).skip(usize::from(from.min(to)));

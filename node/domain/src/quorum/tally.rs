@@ -179,7 +179,6 @@ impl ReadTally {
     }
 
     /// The node that has replied, if there is exactly one.
-    #[doc(hidden)]
     pub fn lone_reply(&self) -> Option<NodeIndex> {
         match self.replies.as_slice() {
             [reply] => Some(reply.from),

@@ -122,7 +122,6 @@ impl Holding {
 
     /// What a node holds whose directory does not say so. `before`: what it held when the directory
     /// was copied. It is the holder if no other node can be. If another may be, that one is asked.
-    #[doc(hidden)]
     pub fn restored(
         before: Option<Self>,
         has_data: bool,

@@ -78,7 +78,7 @@ use super::quorum::Slots;
 /// Highest number of partitions of a ring.
 pub const PARTITIONS_MAX: u32 = 1 << 16;
 /// Highest number of points of one member.
-pub const VNODES_MAX: u32 = 4096;
+pub(crate) const VNODES_MAX: u32 = 4096;
 /// Highest number of replicas of a partition.
 pub const REPLICAS_MAX: u8 = 15;
 /// Highest number of members of a ring.
@@ -277,21 +277,18 @@ impl Ring {
     }
 
     /// Sets the catalog that was decided with the record.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_catalog(self, catalog: Catalog) -> Self {
         Self { catalog, ..self }
     }
 
     /// The bucket policies that were decided with the record.
-    #[doc(hidden)]
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
     }
 
     /// The number that each request tells: the [fence](RingRecord::fence) of the record, or the
     /// last change of the catalog if that is later.
-    #[doc(hidden)]
     pub fn request_fence(&self) -> u32 {
         self.record.fence().max(self.catalog.changed())
     }

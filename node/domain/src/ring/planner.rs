@@ -467,7 +467,6 @@ pub fn only_at(record: &RingRecord, nodes: &[&str]) -> u32 {
 
 /// Counts the partitions in which `nodes` alone may have acked a write of level `w`. This includes
 /// those that are [only there](only_at).
-#[doc(hidden)]
 pub fn acked_only_at(record: &RingRecord, nodes: &[&str], w: Level) -> u32 {
     let is_there = |node: NodeIndex| nodes.contains(&&*record.members[usize::from(node.0)].name);
     // While N changes, writes from before have the acks of the old N only.

@@ -222,7 +222,6 @@ impl RingRecord {
 
     /// The members that may have data or hints, ascending: the holders, and the nodes that are too
     /// small for a partition. Those are fallbacks, and one that leaves votes until the ring closes.
-    #[doc(hidden)]
     pub fn storage_nodes(&self) -> Vec<NodeIndex> {
         let mut stores: Vec<bool> = self.members.iter().map(|member| member.vnodes > 0).collect();
         let is_out = |node| self.is_closed() || self.removed.iter().any(|gone| gone.node == node);

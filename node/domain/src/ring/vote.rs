@@ -28,8 +28,7 @@
 //! agree, also those with new folders. The record gets a new [era](RingNumber), so it counts more
 //! than any that the disks have forgotten. The steps that finish an open change do the same.
 //!
-//! The value of a vote is a record together with its [catalog](crate::catalog). Released types have
-//! no place for that, so it goes beside them.
+//! The value of a vote is a record together with its [catalog](crate::catalog).
 //!
 //! Source: Lamport, "Paxos Made Simple" (2001).
 
@@ -115,7 +114,6 @@ pub struct Acceptor {
 impl Acceptor {
     /// True if each majority needs the vote of `me`, which has accepted no ring after `present`. If
     /// there is one, an earlier directory of this node has voted for it.
-    #[doc(hidden)]
     pub fn rules_out_successor(&self, present: &RingRecord, me: Option<NodeIndex>) -> bool {
         let others = present.voters.iter().filter(|voter| Some(voter.node) != me).count();
         self.accepted.is_none()
@@ -123,22 +121,12 @@ impl Acceptor {
             && !mutant("missed-vote-is-no-evidence")
     }
 
-    /// Answers `question`. The caller must sync this state before it sends the answer. `present` is
-    /// the ring that this node has, `me` the node and its folder.
+    /// Answers `question`, whose record has `catalog`. The caller must sync this state before it
+    /// sends the answer. `present` is the ring that this node has, `me` the node and its folder.
     pub fn answer(
         &mut self,
         question: Question,
-        present: &RingRecord,
-        me: (Option<NodeIndex>, NodeId),
-    ) -> Answer {
-        self.answer_with((question, Catalog::default()), present, me)
-    }
-
-    /// [`answer`](Self::answer) for a record that has a catalog.
-    #[doc(hidden)]
-    pub fn answer_with(
-        &mut self,
-        (question, catalog): (Question, Catalog),
+        catalog: Catalog,
         present: &RingRecord,
         me: (Option<NodeIndex>, NodeId),
     ) -> Answer {
@@ -172,13 +160,11 @@ impl Acceptor {
     }
 
     /// The catalog of that record.
-    #[doc(hidden)]
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
     }
 
     /// Sets that catalog, which is stored apart.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_catalog(self, catalog: Catalog) -> Self {
         Self { catalog, ..self }
@@ -234,14 +220,8 @@ impl Election {
         Self { needs_all: true, ..Self::new(voters) }
     }
 
-    /// Counts a promise.
-    pub fn promised(&mut self, accepted: Option<(Ballot, RingRecord)>) {
-        self.promised_with(accepted, Catalog::default());
-    }
-
     /// Counts a promise of a voter whose accepted record has `catalog`.
-    #[doc(hidden)]
-    pub fn promised_with(&mut self, accepted: Option<(Ballot, RingRecord)>, catalog: Catalog) {
+    pub fn promised(&mut self, accepted: Option<(Ballot, RingRecord)>, catalog: Catalog) {
         self.promises += 1;
         if let Some((ballot, record)) = accepted
             && self.found.as_ref().is_none_or(|(found, _)| *found < ballot)
@@ -268,7 +248,6 @@ impl Election {
     }
 
     /// The catalog that goes with the [`proposal`](Self::proposal).
-    #[doc(hidden)]
     pub fn proposed_catalog(&self, own: &Catalog) -> Catalog {
         if self.found.is_some() { &self.catalog } else { own }.clone()
     }
@@ -431,14 +410,15 @@ mod tests {
                 match wire.swap_remove(pick % wire.len()) {
                     Message::Question { proposal, voter, question } => {
                         let me = (Some(NodeIndex(voter as u16)), folders[voter]);
-                        let answer = acceptors[voter].answer(question, &present, me);
+                        let answer =
+                            acceptors[voter].answer(question, Catalog::default(), &present, me);
                         wire.push(Message::Answer { proposal, answer });
                     }
                     Message::Answer { proposal: at, answer } => {
                         let proposal = &mut proposals[at];
                         match answer {
                             Answer::Promised(accepted) if proposal.sent.is_none() => {
-                                proposal.election.promised(accepted);
+                                proposal.election.promised(accepted, Catalog::default());
                                 proposal.sent = proposal.election.proposal(&proposal.own);
                                 if let Some(record) = &proposal.sent {
                                     let (after, ballot) = (present.number, proposal.ballot);
@@ -546,7 +526,7 @@ mod tests {
         let mut ask = |begins_anew| {
             let ballot = Ballot::new(1, 7, begins_anew);
             let question = Question { after: present.number, ballot, record: None };
-            acceptor.answer(question, &present, (Some(NodeIndex(0)), NodeId(2)))
+            acceptor.answer(question, Catalog::default(), &present, (Some(NodeIndex(0)), NodeId(2)))
         };
         assert_eq!(ask(false), Answer::NoVoter);
         assert_eq!(ask(true), Answer::Promised(None));

@@ -41,7 +41,6 @@ pub struct Candidates {
 }
 
 /// The keys of one partition that are due, and not in the list.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Overflow {
@@ -73,7 +72,6 @@ impl Candidates {
     }
 
     /// Records that a write has replaced `old`. Call it before the new object is noted.
-    #[doc(hidden)]
     pub fn note_replaced(&mut self, partition: u32, key: &Key, old: &Object) {
         if let Some(at_ms) = old.collectable_at_ms()
             && !self.is_due(at_ms)
@@ -86,7 +84,6 @@ impl Candidates {
 
     /// Adds a key that was read some time ago. If a write has noted it since, the earlier of the
     /// two times counts.
-    #[doc(hidden)]
     pub fn put_back(&mut self, partition: u32, key: Key, at_ms: u64) {
         let place = (partition, key);
         if let Some(known) = self.collectable_at_ms.get_mut(&place) {
@@ -99,13 +96,11 @@ impl Candidates {
     }
 
     /// The number of keys in the list that are due.
-    #[doc(hidden)]
     pub fn count_due(&self) -> usize {
         self.collectable_at_ms.values().filter(|at_ms| self.is_due(**at_ms)).count()
     }
 
     /// The partitions with keys that did not fit and are due, ascending.
-    #[doc(hidden)]
     pub fn overflows(&self) -> Vec<Overflow> {
         let Some(now_ms) = self.now_ms else { return Vec::new() };
         let all = self.more.iter().map(|(partition, unlisted)| Overflow {
@@ -116,13 +111,11 @@ impl Candidates {
     }
 
     /// Forgets the keys of `partition` that did not fit. A scan is about to report them again.
-    #[doc(hidden)]
     pub fn begin_scan(&mut self, partition: u32) {
         self.more.remove(&partition);
     }
 
     /// Sets the time by which keys are due. Those that are not give up the room of those that are.
-    #[doc(hidden)]
     pub fn set_time(&mut self, now_ms: u64) {
         if mutant("long-ttls-hold-up-the-collection") {
             return;

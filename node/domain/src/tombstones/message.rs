@@ -9,7 +9,6 @@ pub const KEYS_MAX: usize = 512;
 
 /// Stands for the digest of a key of which the owner is no home replica. The owner confirms such an
 /// entry if it keeps no hint for the key. A version that does not know this confirms nothing.
-#[doc(hidden)]
 pub const HINTS_ONLY: u64 = 0;
 
 /// Request of the driver to an owner.

@@ -72,15 +72,12 @@
 //! that are dropped once all have acknowledged them; Demers et al., "Epidemic Algorithms for
 //! Replicated Database Maintenance" (1987), 2, for the cost of time-outs.
 
-#[doc(hidden)]
 pub mod backlog;
 pub mod candidates;
 pub mod message;
 mod round;
 mod unlisted;
-#[doc(hidden)]
 pub mod waiting;
-#[doc(hidden)]
 pub mod watermark;
 
 use std::time::Duration;

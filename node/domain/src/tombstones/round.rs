@@ -100,7 +100,6 @@ impl Round {
     }
 
     /// Takes the keys that have dropped out of the round.
-    #[doc(hidden)]
     pub fn take_rejected(&mut self) -> Vec<Candidate> {
         std::mem::take(&mut self.rejected)
     }
@@ -119,7 +118,6 @@ impl Round {
 
     /// Takes out the `answers` that name a partition with hints whose keys the owner was not told.
     /// Returns those owners. Their next question has the keys.
-    #[doc(hidden)]
     pub fn narrow(&mut self, answers: &mut Answers) -> Vec<NodeIndex> {
         let mut again = BTreeSet::new();
         for (owner, answer) in answers.iter() {

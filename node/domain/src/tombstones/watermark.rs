@@ -29,7 +29,6 @@ const EPOCHS_AHEAD_S: u64 = 3600;
 
 /// An upper bound of the actors whose writes were collected in one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Watermark {
     /// Epochs below this are covered, whatever their process.
     floor: u64,
@@ -39,19 +38,16 @@ pub struct Watermark {
 
 impl Watermark {
     /// The watermark of a copy that kept none until `now_ms`: it may have collected anything.
-    #[doc(hidden)]
     pub fn unknown(now_ms: u64) -> Self {
         Self { floor: Actor::epoch_at(now_ms / 1000 + EPOCHS_AHEAD_S), newest: BTreeMap::new() }
     }
 
     /// False if no write of `actor` was collected.
-    #[doc(hidden)]
     pub fn covers(&self, actor: Actor) -> bool {
         actor.epoch < self.floor || self.newest.get(&actor.node).is_some_and(|e| actor.epoch <= *e)
     }
 
     /// Covers all writes that `collected` has seen, also those that were pruned from its context.
-    #[doc(hidden)]
     pub fn add(&mut self, collected: &Object, pruning: Pruning) {
         if collected.is_register() {
             let actor = register::actor_of(collected.floor());
@@ -69,7 +65,6 @@ impl Watermark {
     }
 
     /// Covers all that `other` covers.
-    #[doc(hidden)]
     pub fn join(&mut self, other: &Self) {
         self.floor = self.floor.max(other.floor);
         self.raise(other.newest.iter().map(|(process, epoch)| (*process, *epoch)));
@@ -89,7 +84,6 @@ impl Watermark {
     }
 
     /// Appends the encoding.
-    #[doc(hidden)]
     pub fn encode(&self, out: &mut impl Encode) {
         out.put_varint(self.floor);
         out.put_varint(self.newest.len() as u64);
@@ -100,7 +94,6 @@ impl Watermark {
     }
 
     /// Reads a watermark from the front of `from`.
-    #[doc(hidden)]
     pub fn decode(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         let floor = from.varint("floor")?;
         let count = from.count(9, "processes")?;

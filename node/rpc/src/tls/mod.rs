@@ -39,7 +39,6 @@ mod handshakes;
 mod own_certificate;
 mod provider;
 mod stream;
-#[doc(hidden)]
 pub mod validity;
 mod verify;
 
@@ -160,7 +159,7 @@ impl Tls {
     }
 
     /// True if `certificate`, which another node has shown, is that of `member`.
-    pub fn is_of_member(&self, certificate: &CertificateDer<'_>, member: &str) -> bool {
+    pub(crate) fn is_of_member(&self, certificate: &CertificateDer<'_>, member: &str) -> bool {
         authority::is_of_member(certificate, &self.configs().secrets, member)
     }
 
@@ -168,7 +167,7 @@ impl Tls {
     ///
     /// # Errors
     /// It has another secret, or speaks no TLS 1.3.
-    pub async fn accept_peer(&self, stream: TcpStream) -> io::Result<Accepted> {
+    pub(crate) async fn accept_peer(&self, stream: TcpStream) -> io::Result<Accepted> {
         let config = self.configs().for_peers;
         accept(config, stream).await
     }

@@ -43,7 +43,6 @@ pub enum OwnCertificateError {
 
 impl OwnCertificate {
     /// The dates of the certificate of the chain that expires first.
-    #[doc(hidden)]
     pub fn validity(&self) -> Option<Validity> {
         let all = self.with_key.cert.iter().filter_map(|certificate| Validity::of(certificate));
         all.min_by_key(|validity| validity.until_s)

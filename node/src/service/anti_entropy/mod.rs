@@ -268,7 +268,7 @@ impl AntiEntropy {
 
     /// Compares a partition, or all, with every other home replica now. Returns false if it is no
     /// home partition of this node.
-    pub fn compare_now(&self, partition: Option<u32>) -> bool {
+    pub(crate) fn compare_now(&self, partition: Option<u32>) -> bool {
         let partitions = self.shared.replica.partitions();
         if partition.is_some_and(|partition| !partitions.all_held().any(|held| held == partition)) {
             return false;

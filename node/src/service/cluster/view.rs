@@ -74,7 +74,7 @@ impl Homes {
     }
 
     /// True if `node` is believed to hold a home replica.
-    pub fn contains_node(&self, node: NodeIndex) -> bool {
+    pub(crate) fn contains_node(&self, node: NodeIndex) -> bool {
         self.of_node(Some(node)).is_some()
     }
 }
@@ -154,7 +154,7 @@ impl View {
     }
 
     /// The datacenter of a member; `None`: it is this node's.
-    pub fn far_datacenter(&self, node: NodeIndex) -> Option<DatacenterId> {
+    pub(crate) fn far_datacenter(&self, node: NodeIndex) -> Option<DatacenterId> {
         let datacenter = self.ring.record().datacenter(&self.member(node).datacenter);
         datacenter.filter(|_| datacenter != self.datacenter)
     }
@@ -165,7 +165,7 @@ impl View {
     }
 
     /// True if other datacenters have replicas too.
-    pub fn has_far_replicas(&self) -> bool {
+    pub(crate) fn has_far_replicas(&self) -> bool {
         let others = self.ring.record().datacenter_ids().filter(|at| Some(*at) != self.datacenter);
         others.into_iter().any(|at| !self.ring.homes_part(at).is_empty())
     }
@@ -199,7 +199,7 @@ impl View {
     }
 
     /// The home replicas of `key` in the datacenter that this node reads, the nearest first.
-    pub fn homes_here(&self, key: &Key) -> Homes {
+    pub(crate) fn homes_here(&self, key: &Key) -> Homes {
         let mut homes = self.homes(self.partition_of(key));
         let here = self.ring.homes_part(self.read_in());
         homes.homes.copy_within(here.clone(), 0);
@@ -261,7 +261,7 @@ impl View {
     }
 
     /// The name under which hints for all of `datacenter` are kept. No member has such a name.
-    pub fn hint_owner(&self, datacenter: DatacenterId) -> Arc<str> {
+    pub(crate) fn hint_owner(&self, datacenter: DatacenterId) -> Arc<str> {
         format!("@{}", self.ring.record().datacenters[usize::from(datacenter.0)]).into()
     }
 
@@ -308,7 +308,7 @@ impl View {
     }
 
     /// True if gossip says that the member is up or only suspected.
-    pub fn is_up_or_suspect(&self, node: NodeIndex) -> bool {
+    pub(crate) fn is_up_or_suspect(&self, node: NodeIndex) -> bool {
         let health = self.health(node);
         health == Health::Up as u8 || health == Health::Suspect as u8
     }

@@ -118,7 +118,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// [`Refusal::NotHolder`]: there is no replica here.
-    pub async fn store_from_far(
+    pub(crate) async fn store_from_far(
         self: &Arc<Self>,
         head: RequestHead,
         request: StoreFar,

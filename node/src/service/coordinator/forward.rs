@@ -275,12 +275,12 @@ impl Coordinator {
     }
 
     /// Notes a forwarded write of which this node holds a copy.
-    pub fn note_forwarded(&self, forwarded: Forwarded) {
+    pub(crate) fn note_forwarded(&self, forwarded: Forwarded) {
         self.recent().add(forwarded);
     }
 
     /// Returns the dot of the write that was forwarded as `id`, if a copy of it came here lately.
-    pub fn dot_of_forwarded(&self, id: u64) -> Option<Dot> {
+    pub(crate) fn dot_of_forwarded(&self, id: u64) -> Option<Dot> {
         self.recent().dot(id)
     }
 

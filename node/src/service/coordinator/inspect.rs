@@ -52,7 +52,7 @@ impl Coordinator {
     }
 
     /// The hints for `key` that fallbacks near this node keep.
-    pub async fn hinted_copies(
+    pub(crate) async fn hinted_copies(
         &self,
         head: RequestHead,
         key: &Key,

@@ -130,7 +130,7 @@ impl Timeouts {
 /// Limit of the read repairs, and of the writes with unsent copies, that go on after their clients
 /// were answered. Further ones are counted. Such copies become hints. Such repairs are dropped: the
 /// next read repairs too.
-pub const BACKGROUND_MAX: usize = 4096;
+pub(crate) const BACKGROUND_MAX: usize = 4096;
 
 /// Pause between two warnings about keys with many siblings.
 const WARNING_PAUSE: Duration = Duration::from_secs(10);
@@ -202,7 +202,7 @@ impl Coordinator {
     }
 
     /// The keys that clients of this node use most.
-    pub fn hot_keys(&self) -> &HotKeys {
+    pub(crate) fn hot_keys(&self) -> &HotKeys {
         &self.hot_keys
     }
 

@@ -198,7 +198,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// As [`coordinate`](Self::coordinate).
-    pub async fn coordinate_as_fallback(
+    pub(crate) async fn coordinate_as_fallback(
         self: &Arc<Self>,
         head: RequestHead,
         key: &Key,

@@ -107,7 +107,6 @@ impl IdKeeper {
 
 impl Gossip {
     /// The id of the cluster; `None`: this node knows none yet.
-    #[doc(hidden)]
     pub fn cluster_id(&self) -> Option<ClusterId> {
         self.inner.lock().machine.cluster_id()
     }

@@ -43,7 +43,7 @@ impl Replica {
     ///
     /// # Errors
     /// [`Refusal`]; nothing changed.
-    pub async fn merge_exchanged(
+    pub(crate) async fn merge_exchanged(
         &self,
         key: &Key,
         object: Arc<Object>,

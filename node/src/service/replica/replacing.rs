@@ -32,7 +32,7 @@ impl Replica {
     ///
     /// # Errors
     /// [`Refusal`]; nothing changed.
-    pub async fn replace_unverified(
+    pub(crate) async fn replace_unverified(
         &self,
         key: &Key,
         digest: u64,

@@ -40,7 +40,7 @@ impl Replica {
     ///
     /// # Errors
     /// [`Refusal`].
-    pub async fn read_as(&self, asked: ReplicaId, key: &Key) -> Result<LocalCopy, Refusal> {
+    pub(crate) async fn read_as(&self, asked: ReplicaId, key: &Key) -> Result<LocalCopy, Refusal> {
         let access = Access::Replica(asked);
         self.partitions.check_access(key.token(), access)?;
         let copy = self.read(key).await?;

@@ -297,9 +297,7 @@ impl RingKeeper {
                 missing_of(&voters, &answers).map(|node| view.name(node).to_owned()).collect();
             for (_, answer, accepted_catalog) in answers {
                 match answer {
-                    Answer::Promised(accepted) => {
-                        election.promised_with(accepted, accepted_catalog)
-                    }
+                    Answer::Promised(accepted) => election.promised(accepted, accepted_catalog),
                     Answer::Refused(promised) => round = round.max(promised.round),
                     Answer::OtherRing(number) if number > after => {
                         return Err(CommitError::Outdated(number));
@@ -481,7 +479,7 @@ impl RingKeeper {
     }
 
     /// What moves at each storage node, by name. `None`: it does not answer.
-    pub async fn all_moves(&self) -> Vec<(String, Option<Moves>)> {
+    pub(crate) async fn all_moves(&self) -> Vec<(String, Option<Moves>)> {
         let view = &self.view();
         let ask = |node| async move {
             let moves = match view.peer(node) {

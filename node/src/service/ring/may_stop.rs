@@ -16,18 +16,9 @@ use crate::domain::ring::{DatacenterId, PartitionId, Ring, RingNumber};
 use crate::runtime::mutant;
 
 impl RingKeeper {
-    /// Says why the node called `name` must not be stopped now, if a partition needs so many
-    /// replicas. `None`: it holds no data.
-    pub async fn reasons_to_stay(&self, name: &str, needed: usize) -> Option<Vec<String>> {
-        let needs = |ring: &Ring, datacenter| {
-            let of = ring.slots_in(datacenter);
-            vec![Need { of, required: needed.min(usize::from(of.len())) as u8 }]
-        };
-        self.reasons(name, needs).await
-    }
-
-    /// The same for reads and writes of these levels, in the datacenter of that node, and for
-    /// the majorities of linearizable buckets.
+    /// Says why the node called `name` must not be stopped now: for reads and writes of these
+    /// levels in its datacenter, and for the majorities of linearizable buckets. `None`: it holds
+    /// no data.
     pub(crate) async fn reasons_to_stay_for(
         &self,
         name: &str,

@@ -241,13 +241,13 @@ impl RingKeeper {
         let folder = self.replica.engine().identity().node;
         let (record, acceptor) = (ring.record().clone(), acceptor.clone());
         let state = RingState { folder, record, acceptor, holdings };
-        let saved = ring_file::save_with(&self.folder, &state, ring.catalog()).await;
+        let saved = ring_file::save(&self.folder, &state, ring.catalog()).await;
         let is_full = saved.as_ref().is_err_and(|error| {
             matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
         });
         let is_needed = self.view().is_owner() || self.is_leaving();
         if is_full && is_needed && self.lend_reserve().await {
-            return ring_file::save_with(&self.folder, &state, ring.catalog()).await;
+            return ring_file::save(&self.folder, &state, ring.catalog()).await;
         }
         saved
     }
@@ -347,7 +347,7 @@ impl RingKeeper {
         let view = self.cluster.view();
         let me = (view.me(), self.replica.engine().identity().node);
         let mut after = acceptor.clone();
-        let answer = after.answer_with((question, catalog), view.ring().record(), me);
+        let answer = after.answer(question, catalog, view.ring().record(), me);
         if after != *acceptor && !mutant("voter-forgets-its-vote") {
             self.save(&after, &BTreeMap::new()).await.map_err(cannot_write)?;
             *acceptor = after;
@@ -540,7 +540,7 @@ pub fn first_holdings(
 ///
 /// # Errors
 /// [`ReadError`] if the engine cannot note it.
-pub async fn unverify_foreign(
+pub(crate) async fn unverify_foreign(
     engine: &Engine,
     ring: &Ring,
     holdings: &[Holding],
@@ -561,7 +561,7 @@ pub async fn unverify_foreign(
 }
 
 /// The tokens of `partition`.
-pub fn range_of(ring: &Ring, partition: u32) -> TokenRange {
+pub(crate) fn range_of(ring: &Ring, partition: u32) -> TokenRange {
     let (first, last) = ring.token_range(PartitionId(partition));
     TokenRange { first, last }
 }

@@ -53,7 +53,7 @@ pub struct TombstoneCollection {
 impl TombstoneCollection {
     /// Time between two searches for candidates, when members must run for `quiet` between two
     /// questions.
-    pub fn search_every(quiet: Duration) -> Duration {
+    pub(crate) fn search_every(quiet: Duration) -> Duration {
         (quiet / SEARCHES).min(SEARCH_EVERY_MAX)
     }
 

@@ -77,7 +77,6 @@ impl Engine {
     ///
     /// # Errors
     /// [`Refusal::Storage`], which says how much space is missing.
-    #[doc(hidden)]
     pub fn claim_space(
         &self,
         key: &Key,
@@ -100,7 +99,6 @@ impl Engine {
     }
 
     /// How much space is missing, in words. `None`: new values are accepted.
-    #[doc(hidden)]
     pub fn why_no_new_values(&self) -> Option<String> {
         let account = (*self.shared.headroom.account())?;
         account.is_low.then(|| account.shortage())

@@ -27,7 +27,6 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 impl Engine {
     /// Watches the disk until the engine closes.
-    #[doc(hidden)]
     pub fn watch_disk(&self) {
         // A task each: the calls of one may hang with the disk.
         task::spawn(hang::watch(self.shared.clone()));
@@ -38,7 +37,6 @@ impl Engine {
     }
 
     /// What other nodes should know of the disk.
-    #[doc(hidden)]
     pub fn disk_state(&self) -> DiskState {
         let mut state = DiskState::default();
         self.shared.commits.with(|pending| {

@@ -153,7 +153,6 @@ impl Report {
     }
 
     /// Adds a finding.
-    #[doc(hidden)]
     pub fn add(&mut self, finding: Finding) {
         self.worst = self.worst.max(Some(finding.outcome));
         if self.findings.len() < FINDINGS_MAX {

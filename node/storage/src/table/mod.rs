@@ -115,7 +115,6 @@ pub(crate) mod files;
 mod filter;
 mod footer;
 #[cfg(any(test, fuzzing))]
-#[doc(hidden)]
 pub mod fuzzing;
 mod index;
 mod reader;
@@ -193,12 +192,12 @@ pub struct Properties {
 }
 
 /// Path of a table in `folder`.
-pub fn table_path(folder: &Path, id: TableId) -> PathBuf {
+pub(crate) fn table_path(folder: &Path, id: TableId) -> PathBuf {
     folder.join(format!("table-{:010}.sst", id.0))
 }
 
 /// Number of the table in a file called `name`; `None` if it is no table.
-pub fn table_number(name: &str) -> Option<TableId> {
+pub(crate) fn table_number(name: &str) -> Option<TableId> {
     let digits = name.strip_prefix("table-")?.strip_suffix(".sst")?;
     let plain = digits.len() >= 10 && digits.bytes().all(|b| b.is_ascii_digit());
     let number: u64 = if plain { digits.parse().ok()? } else { return None };

@@ -133,7 +133,7 @@ impl Table {
     }
 
     /// False if the filter is damaged. Then lookups are slower, until the table is rewritten.
-    pub fn has_filter(&self) -> bool {
+    pub(crate) fn has_filter(&self) -> bool {
         self.filter.is_some()
     }
 
@@ -183,14 +183,15 @@ impl Table {
     }
 
     /// Returns how many bytes of the file hold these tokens, to within two blocks.
-    pub fn stored_bytes_in(&self, tokens: RangeInclusive<Token>) -> u64 {
+    #[cfg(test)]
+    pub(crate) fn stored_bytes_in(&self, tokens: RangeInclusive<Token>) -> u64 {
         let blocks = self.index.blocks(tokens);
         blocks.map(|at| self.index.place(at)).map(|place| place.end - place.start).sum()
     }
 
     /// Returns where to start a scan that reads only the last block or two before `end`; `None`: at
     /// the table's start.
-    pub fn begin_of_last(&self, end: Bound<&Key>) -> Option<Key> {
+    pub(crate) fn begin_of_last(&self, end: Bound<&Key>) -> Option<Key> {
         self.index().begin_before(match end {
             Bound::Included(end) | Bound::Excluded(end) => Some(end),
             Bound::Unbounded => None,

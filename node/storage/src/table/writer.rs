@@ -103,7 +103,7 @@ impl TableWriter {
     ///
     /// # Panics
     /// Like [`add`](Self::add).
-    pub async fn add_encoded(&mut self, key: &Key, object: &[u8]) -> Result<(), TableError> {
+    pub(crate) async fn add_encoded(&mut self, key: &Key, object: &[u8]) -> Result<(), TableError> {
         self.push(key, |out| out.extend_from_slice(object));
         self.write_if_large().await
     }

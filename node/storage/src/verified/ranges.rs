@@ -25,7 +25,7 @@ impl TokenRange {
     pub const ALL: Self = Self { first: Token(0), last: Token(u64::MAX) };
 
     /// The tokens of all keys from `first` to `last`.
-    pub fn of_keys(first: &Key, last: &Key) -> Self {
+    pub(crate) fn of_keys(first: &Key, last: &Key) -> Self {
         Self { first: first.token(), last: last.token() }
     }
 

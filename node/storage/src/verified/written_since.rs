@@ -46,7 +46,6 @@ impl Engine {
 
     /// The same, and also for the tokens of which `is_removed` is true. Those stay unverified for
     /// good, and their records would keep tombstones from being collected.
-    #[doc(hidden)]
     pub async fn drop_written_since_or(&self, is_removed: impl Fn(Token) -> bool) -> bool {
         let mut after: Option<Key> = None;
         loop {

@@ -48,7 +48,7 @@ pub struct Mistakes {
 }
 
 /// Measures how fast the observers detect each crash and restart of the schedule.
-pub fn detections(schedule: &Schedule, outcome: &Outcome) -> Detections {
+pub(crate) fn detections(schedule: &Schedule, outcome: &Outcome) -> Detections {
     let mut found = Detections::default();
     for (at, incident) in &schedule.incidents {
         let Incident::Crash(victim) = *incident else { continue };
@@ -130,7 +130,7 @@ fn close(
 }
 
 /// Time from the start until every member had every other up; `None`: never.
-pub fn complete_after(outcome: &Outcome) -> Option<Duration> {
+pub(crate) fn complete_after(outcome: &Outcome) -> Option<Duration> {
     outcome.complete.map(|at| at.since(BEGIN))
 }
 

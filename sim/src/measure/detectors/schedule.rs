@@ -68,7 +68,7 @@ impl Schedule {
     }
 
     /// The end of the warm-up.
-    pub fn measured_from(&self) -> Instant {
+    pub(crate) fn measured_from(&self) -> Instant {
         BEGIN + self.warm_up
     }
 
@@ -78,7 +78,7 @@ impl Schedule {
     }
 
     /// Crashes a random member in the first ten seconds, and restarts it after `away`.
-    pub fn with_crash(mut self, away: Duration) -> Self {
+    pub(crate) fn with_crash(mut self, away: Duration) -> Self {
         let mut die = Dice::new(self.seed).stream("lab crash", 0, 0);
         let victim = die.index(self.members);
         let at = self.measured_from() + Duration::from_millis(die.within(0, 9_999));
@@ -88,7 +88,7 @@ impl Schedule {
     }
 
     /// Pauses a random member for `pause` in each minute.
-    pub fn with_pauses(mut self, pause: Duration) -> Self {
+    pub(crate) fn with_pauses(mut self, pause: Duration) -> Self {
         let mut die = Dice::new(self.seed).stream("lab pauses", 0, 0);
         let minute = Duration::from_secs(60);
         assert!(pause < minute / 2, "a pause of {pause:?} may not end before the next");
@@ -105,14 +105,14 @@ impl Schedule {
     }
 
     /// Cuts the link from one random member to another, in this direction only, until the end.
-    pub fn with_bad_link(mut self) -> Self {
+    pub(crate) fn with_bad_link(mut self) -> Self {
         let (from, to) = self.two_members();
         self.incidents.push((self.measured_from(), Incident::Cut(from, to)));
         self
     }
 
     /// Cuts the link between two random members for `half`, heals it for `half`, and repeats this.
-    pub fn with_flapping_link(mut self, half: Duration) -> Self {
+    pub(crate) fn with_flapping_link(mut self, half: Duration) -> Self {
         let (one, other) = self.two_members();
         let mut at = self.measured_from();
         let mut cut = true;

@@ -71,7 +71,7 @@ impl Disk {
     }
 
     /// Like [`Disk::power_loss`], with other random numbers.
-    pub fn power_loss_by(&mut self, rng: &mut impl Rng) -> Fate {
+    pub(crate) fn power_loss_by(&mut self, rng: &mut impl Rng) -> Fate {
         self.collect_all();
         self.write_back_old();
         if self.file_system == Some(FileSystem::Lossless) {
@@ -102,13 +102,12 @@ impl Disk {
     }
 
     /// Makes the next [`Disk::power_loss`] keep exactly `kept`, like [`Disk::crash_keeping`].
-    pub fn keep_at_next_power_loss(&mut self, kept: BTreeSet<Unit>) {
+    pub(crate) fn keep_at_next_power_loss(&mut self, kept: BTreeSet<Unit>) {
         self.faults.kept_at_power_loss = Some(kept);
     }
 
     /// Makes a power loss that comes now lose all unsynced data, and the names too unless it
     /// `keeps_names`.
-    #[doc(hidden)]
     pub fn lose_data_at_power_loss(&mut self, keeps_names: bool) {
         if self.is_lossless() {
             return;

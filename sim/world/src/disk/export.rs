@@ -102,7 +102,6 @@ impl Snapshot {
     ///
     /// # Errors
     /// Those of the real file system, as for a folder that exists.
-    #[doc(hidden)]
     pub fn export(&self, folder: &Path) -> io::Result<()> {
         self.0.export((ROOT, 0), folder, &mut BTreeMap::new())
     }

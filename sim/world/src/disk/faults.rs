@@ -219,7 +219,7 @@ impl Disk {
 
     /// Makes the device confirm the next `times` writes and their syncs without storing them
     /// (`u64::MAX`: until changed).
-    pub fn lose_writes(&mut self, times: u64) {
+    pub(crate) fn lose_writes(&mut self, times: u64) {
         self.faults.asked().lost_writes = times;
     }
 
@@ -229,7 +229,6 @@ impl Disk {
     }
 
     /// While it is on, no call fails by a fault. Those that are set meanwhile begin afterwards.
-    #[doc(hidden)]
     pub fn defer_faults(&mut self, is_on: bool) {
         if let Some(deferred) = self.faults.deferred.take() {
             self.faults = *deferred;
@@ -245,7 +244,7 @@ impl Disk {
     }
 
     /// Ends all faults. Lost and rotten data stays as it is.
-    pub fn end_faults(&mut self) {
+    pub(crate) fn end_faults(&mut self) {
         self.fail_syncs(0);
         self.fail_reads(0);
         self.fail_writes(0);

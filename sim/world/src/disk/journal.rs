@@ -44,7 +44,6 @@ struct Step {
     has_data: bool,
 }
 
-#[doc(hidden)]
 impl Disk {
     /// Sets its file system. It outlasts a wipe.
     pub fn format(&mut self, file_system: FileSystem) {

@@ -101,7 +101,6 @@ impl Extras {
     }
 }
 
-#[doc(hidden)]
 impl Disk {
     /// Like [`Disk::read`].
     ///
@@ -293,7 +292,6 @@ impl Disk {
     }
 
     /// Sets whether a torn append is cut short, so that the file has no zeros in place of its data.
-    #[doc(hidden)]
     pub fn order_appends(&mut self, is_on: bool) {
         self.orders_appends = is_on;
     }

@@ -22,7 +22,6 @@ pub struct Listed {
     pub content: Option<Content>,
 }
 
-#[doc(hidden)]
 impl Disk {
     /// All that is below `folder`, as programs see it once the page cache has dropped what failed
     /// syncs have lost. A folder comes before its contents.
@@ -70,7 +69,6 @@ impl Disk {
     }
 }
 
-#[doc(hidden)]
 impl Content {
     /// Its length.
     pub const fn bytes(&self) -> usize {

@@ -42,7 +42,6 @@ pub struct Damaged {
     /// Its first unsynced changes, each with its time.
     pub changes: Vec<(u64, Unsynced)>,
     /// No program has looked for it since the power loss, so the loss has had no effect.
-    #[doc(hidden)]
     pub is_ignored: bool,
 }
 
@@ -158,7 +157,6 @@ impl Disk {
 
     /// Notes that a program looks for `path`. With `sees_below`, it also learns which files are
     /// missing below that.
-    #[doc(hidden)]
     pub fn note_search(&mut self, path: &Path, sees_below: bool) {
         self.notes_searches = true;
         let (mut losses, path) = (std::mem::take(&mut self.losses), path.to_string_lossy());

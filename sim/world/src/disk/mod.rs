@@ -57,26 +57,18 @@ pub use control::{
     snapshot, stall, used, watch, wipe,
 };
 
-#[doc(hidden)]
 pub use contents::{Changed, Content, Difference, Left};
 pub use crash::{Part, Unit};
 pub use faults::{Counters, Rotten};
 pub use file::Fate;
 pub use inspect::{DumpEntry, Snapshot, Space, UNLIMITED_BYTES};
-#[doc(hidden)]
 pub use journal::FileSystem;
-#[doc(hidden)]
 pub use linux::Mirror;
-#[doc(hidden)]
 pub use listing::Listed;
-#[doc(hidden)]
 pub use losses::{Damaged, Loss, Unsynced};
 pub use model::{Disk, HandleId, Synced};
-#[doc(hidden)]
-#[doc(hidden)]
 pub use nodes::Origin;
 pub use nodes::{Attributes, ROOT_INODE};
-#[doc(hidden)]
 pub use packed::Packed;
 pub use timing::Work;
 
@@ -87,13 +79,12 @@ pub const SECTOR_BYTES: usize = 512;
 pub const PENDING_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Most changes that wait for a sync on one disk. Beyond that, all are written back.
-pub const PENDING_OPS_MAX: usize = 65_536;
+pub(crate) const PENDING_OPS_MAX: usize = 65_536;
 
 /// Largest file, in bytes. A call that would make a larger one fails with `FileTooLarge`.
 pub const FILE_BYTES_MAX: u64 = 1 << 30;
 
 /// The same for a guest, whose files can have holes.
-#[doc(hidden)]
 pub const SPARSE_BYTES_MAX: u64 = 1 << 40;
 
 /// How a file is opened.

@@ -272,7 +272,7 @@ impl Disk {
     ///
     /// # Errors
     /// EBADF.
-    pub fn handle_metadata(&self, handle: HandleId) -> io::Result<super::Metadata> {
+    pub(crate) fn handle_metadata(&self, handle: HandleId) -> io::Result<super::Metadata> {
         let handle = self.handles.get(&handle).ok_or_else(|| os_error(errno::EBADF))?;
         Ok(self.inode_metadata(handle.inode))
     }
@@ -291,7 +291,12 @@ impl Disk {
     ///
     /// # Errors
     /// Like [`Disk::sync`].
-    pub fn sync_range(&mut self, handle: HandleId, offset: u64, len: usize) -> io::Result<Synced> {
+    pub(crate) fn sync_range(
+        &mut self,
+        handle: HandleId,
+        offset: u64,
+        len: usize,
+    ) -> io::Result<Synced> {
         let id = self.handles.get(&handle).ok_or_else(|| os_error(errno::EBADF))?.inode;
         Ok(self.sync_inode(id, Some((offset as usize, len))))
     }

@@ -24,10 +24,8 @@ pub struct Attributes {
     /// The extended attributes, by name.
     pub extended: BTreeMap<Vec<u8>, Vec<u8>>,
     /// Its user and its group. `None`: they were never set.
-    #[doc(hidden)]
     pub owner: Option<[u32; 2]>,
     /// `None`: it was made on this disk.
-    #[doc(hidden)]
     pub origin: Option<Box<Origin>>,
     /// The real file whose bytes it got when the disk was new.
     pub copy_of: Option<PathBuf>,
@@ -56,7 +54,6 @@ const fn id(number: u64) -> InodeId {
     InodeId(number.wrapping_sub(1))
 }
 
-#[doc(hidden)]
 impl Disk {
     /// Returns the inode that has this name in the folder with the inode `folder`.
     pub fn child(&self, folder: u64, name: &str) -> Option<u64> {

@@ -62,7 +62,7 @@ impl Disk {
     }
 
     /// Ends no operation before simulated time `until_ns`.
-    pub fn stall_until(&mut self, until_ns: u64) {
+    pub(crate) fn stall_until(&mut self, until_ns: u64) {
         self.timing.stalled_until_ns = until_ns;
     }
 
@@ -83,7 +83,7 @@ impl Disk {
     }
 
     /// Decides at random whether an operation takes effect although its future was dropped.
-    pub fn finishes_when_dropped(&mut self) -> bool {
+    pub(crate) fn finishes_when_dropped(&mut self) -> bool {
         self.timing.rng.random_bool(0.5)
     }
 }

@@ -5,19 +5,14 @@
 
 pub(crate) mod address;
 pub(crate) mod connection;
-#[doc(hidden)]
 pub mod dead;
 mod delayed_ack;
 pub(crate) mod direction;
-#[doc(hidden)]
 pub mod divert;
-#[doc(hidden)]
 pub mod errors;
 pub(crate) mod kernel;
 pub(crate) mod listener;
-#[doc(hidden)]
 pub mod middlebox;
-#[doc(hidden)]
 pub mod names;
 mod readiness;
 mod short;
@@ -42,13 +37,11 @@ pub const fn descriptors_max() -> usize {
 }
 
 /// Does nothing: only the command line waits long enough for it, and that runs as a guest.
-#[doc(hidden)]
 pub const fn keep_alive(_stream: &TcpStream) -> std::io::Result<()> {
     Ok(())
 }
 
 /// True once a machine has sent a datagram to another one.
-#[doc(hidden)]
 pub fn has_carried_datagrams() -> bool {
     crate::world::with(|w| w.net.has_carried_datagrams)
 }

@@ -80,13 +80,11 @@ pub fn move_to(machine: MachineId, ip: IpAddr) {
 
 /// Lets the TCP connections of `machine` to this `port` of `localhost` reach a port of another
 /// machine, unless `machine` listens there itself. Of two calls for one port, the first counts.
-#[doc(hidden)]
 pub fn publish(machine: MachineId, port: u16, target: (MachineId, u16)) {
     world::with(|w| *w.machine_mut(machine).naming.published.entry(port).or_insert(target));
 }
 
 /// True if `alias` has a star in place of the first labels of `name`, as `*.example.com` has.
-#[doc(hidden)]
 pub fn covers(alias: &str, name: &str) -> bool {
     let end = alias.strip_prefix('*');
     end.is_some_and(|end| name.len() > end.len() && name.to_ascii_lowercase().ends_with(end))

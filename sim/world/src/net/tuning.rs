@@ -30,7 +30,6 @@ pub struct Tuning {
     /// An outgoing connection lets sockets with `SO_REUSEADDR` bind to its port.
     pub reuses_address: bool,
     /// An outgoing connection with a mark is [diverted](super::divert) to the harness.
-    #[doc(hidden)]
     pub mark: Option<super::divert::Mark>,
 }
 

@@ -24,7 +24,7 @@ use crate::world::{self, World};
 
 /// The simulated time to which the limits apply. A poll takes at most 100 ns, so the default limit
 /// of steps fits into it.
-pub const WINDOW: Duration = Duration::from_millis(250);
+pub(crate) const WINDOW: Duration = Duration::from_millis(250);
 
 /// A poll has no backtrace of its task. So it ends a run only if so many steps were all polls.
 const POLLS_BEYOND_LIMIT: u64 = 1_000;

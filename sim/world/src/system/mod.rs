@@ -6,21 +6,17 @@ mod sockets;
 
 use std::future::Future;
 
-#[doc(hidden)]
 pub use files::{change_disk, sync_disk, wait_for_disk, with_disk};
 pub use files::{create_dir, file_metadata, metadata, remove_dir, sync_new_paths};
-#[doc(hidden)]
 pub use kills::{defer_kills, intercept_kills, is_dying, stop_intercepting_kills};
 pub use sockets::{
     StreamState, begin_connect, begin_tuned, has_waiting, hosts, peek, peek_datagram, reset,
     source_ip, stream_state, take_error, tune_listener, tune_stream,
 };
-#[doc(hidden)]
 pub use sockets::{bind_listener, bind_socket, refusal, set_peer};
 
 use starling_events::{Packed, world as events};
 
-#[doc(hidden)]
 pub use crate::net::address::Reuse;
 pub use crate::net::tuning::Tuning;
 use crate::trace::Keep;
@@ -51,13 +47,11 @@ thread_local! {
 }
 
 /// Returns the wall clock at the start of the run. It does not borrow the world.
-#[doc(hidden)]
 pub fn start_ns() -> i128 {
     i128::from(START_MS.get()) * 1_000_000
 }
 
 /// Puts the wall clocks of all machines ahead of [`start_ns`], also those that are added later.
-#[doc(hidden)]
 pub fn begin_later(ms: u64) {
     world::with(|w| w.wall_start_ms += ms);
 }

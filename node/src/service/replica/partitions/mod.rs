@@ -235,7 +235,7 @@ impl Partitions {
 
     /// Changes what this node holds of `partition`, with a look at its tree. No write comes
     /// between. Returns the result of `change`.
-    pub fn change_holding<T>(
+    pub(crate) fn change_holding<T>(
         &self,
         partition: u32,
         change: impl FnOnce(&mut Holding, Option<&Tree>) -> T,
@@ -345,7 +345,7 @@ impl Partitions {
     ///
     /// # Errors
     /// [`Refusal::NotHolder`].
-    pub fn check_access(&self, token: Token, access: Access) -> Result<(), Refusal> {
+    pub(crate) fn check_access(&self, token: Token, access: Access) -> Result<(), Refusal> {
         if self.by_number.is_empty() || access.allows(self.lock(self.partition_of(token)).holding) {
             return Ok(());
         }
@@ -366,7 +366,7 @@ impl Partitions {
     }
 
     /// Refuses a request for a replica that this node does not hold.
-    pub fn not_holder(&self) -> Refusal {
+    pub(crate) fn not_holder(&self) -> Refusal {
         Refusal::NotHolder { ring: RingNumber::of_word(self.ring.load(Ordering::Acquire)) }
     }
 

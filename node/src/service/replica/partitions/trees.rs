@@ -32,7 +32,7 @@ use crate::storage::{Engine, ReadError, TokenRange};
 impl Partitions {
     /// Calls `look` with the tree of a partition that this node holds or copies. The partition is
     /// locked meanwhile. `None`: this node has no data of it.
-    pub fn with_tree<T>(
+    pub(crate) fn with_tree<T>(
         &self,
         partition: u32,
         look: impl FnOnce(&PartitionTree) -> T,
@@ -94,7 +94,7 @@ impl Partitions {
 
     /// Drops the trees of ranges that were damaged since the last check. Returns true if there was
     /// damage.
-    pub fn check_damage(&self, engine: &Engine) -> bool {
+    pub(crate) fn check_damage(&self, engine: &Engine) -> bool {
         let damages = engine.damages();
         if self.damages.swap(damages, Ordering::AcqRel) == damages {
             return false;
@@ -116,7 +116,7 @@ impl Partitions {
 
     /// The partitions that should have no data, which nothing has proved since a start or damage. A
     /// file that is lost may bring back what was removed after it was written.
-    pub fn maybe_left(&self) -> Vec<u32> {
+    pub(crate) fn maybe_left(&self) -> Vec<u32> {
         let is_unsure = |partition: &u32| {
             let held = self.lock(*partition);
             held.holding.role == Role::Free && held.tree.tree().is_none()
@@ -125,7 +125,7 @@ impl Partitions {
     }
 
     /// Notes that a scan found no data of `partition`, which this node does not hold.
-    pub fn note_empty(&self, partition: u32) {
+    pub(crate) fn note_empty(&self, partition: u32) {
         let mut held = self.lock(partition);
         if held.holding.role == Role::Free {
             held.tree = PartitionTree::empty(*held.tree.range());
@@ -133,7 +133,7 @@ impl Partitions {
     }
 
     /// Asks for a scan of `partition`, to find candidates that were not remembered.
-    pub fn scan_again(&self, partition: u32) {
+    pub(crate) fn scan_again(&self, partition: u32) {
         self.lock(partition).tree.request_rescan();
         self.want_again();
     }
