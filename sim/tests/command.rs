@@ -234,9 +234,9 @@ fn one_seed_misses_the_floors_and_the_summary_begins_with_three_invariants() {
 #[cfg(madsim)]
 fn short_plan(seed: u64) -> String {
     let plan = starling_sim::plan::ClusterPlan::draw(seed).to_json();
-    let mut plan: serde_json::Value = plan.parse().unwrap();
-    let operations = plan["operations"].as_array_mut().unwrap();
-    operations.retain(|operation| operation["id"].as_u64().unwrap() % 10 == 0);
+    let mut plan: serde_json::Value = plan.parse().expect("a plan is JSON");
+    let operations = plan["operations"].as_array_mut().expect("a plan has operations");
+    operations.retain(|operation| operation["id"].as_u64().is_some_and(|id| id % 10 == 0));
     plan.to_string()
 }
 

@@ -22,7 +22,7 @@ pub struct NotHostPort;
 
 impl HostPort {
     /// Returns the socket address if the host is an IP address.
-    pub(crate) fn socket_addr(&self) -> Option<SocketAddr> {
+    pub fn socket_addr(&self) -> Option<SocketAddr> {
         let ip: IpAddr = self.host.parse().ok()?;
         Some(SocketAddr::new(ip, self.port))
     }

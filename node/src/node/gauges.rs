@@ -9,7 +9,7 @@ use crate::runtime::{task, time};
 impl Node {
     /// Begins to take samples for `GET /debug/gauges`, until the node is gone. `memory_bytes`
     /// returns the resident memory of the process.
-    pub(crate) fn record_gauges(&self, memory_bytes: fn() -> u64) {
+    pub fn record_gauges(&self, memory_bytes: fn() -> u64) {
         let app = Arc::downgrade(&self.app);
         let connections = self.http.connection_counter();
         task::spawn(async move {

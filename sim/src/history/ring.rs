@@ -89,7 +89,7 @@ pub struct RingTaken {
 
 /// The nodes of a key at one moment.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Homes {
+pub(crate) struct Homes {
     /// The nodes of its home replicas.
     pub homes: Vec<NodeNo>,
     /// The nodes that may take a sloppy write in place of a home replica.

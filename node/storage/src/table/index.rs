@@ -160,6 +160,7 @@ impl Index {
     }
 
     /// Returns the blocks that may hold any of these tokens.
+    #[cfg(test)]
     pub(super) fn blocks(&self, tokens: RangeInclusive<Token>) -> Range<usize> {
         let end = self.count_up_to(*tokens.end());
         let start = self.blocks.partition_point(|block| block.token < *tokens.start());

@@ -241,7 +241,7 @@ impl Doctor<'_> {
                     .events
                     .iter()
                     .find(|told| told.event.kind == world::Failure::NAME);
-                let mut finding = Finding::new(&first.report.explanation());
+                let mut finding = Finding::new(first.report.explanation());
                 finding.machine = failure.and_then(|told| self.machine_of(told));
                 finding.exit_code = first.report.findings().first().and_then(|lead| lead.exit_code);
                 vec![finding]
@@ -269,7 +269,7 @@ impl Doctor<'_> {
 
     fn difference(&self, first: &Story, second: &Story) -> Option<Finding> {
         if second.report.digest.is_empty() {
-            return Some(Finding::new(&second.report.explanation()));
+            return Some(Finding::new(second.report.explanation()));
         }
         let pair = first
             .timeline

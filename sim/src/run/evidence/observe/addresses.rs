@@ -50,8 +50,7 @@ pub(crate) fn dns_awaited_until(
     trace: &Trace,
     effects: Vec<Disturbance>,
 ) -> Option<u64> {
-    let mut observed = Evidence::default();
-    observed.disturbances = effects;
+    let mut observed = Evidence { disturbances: effects, ..Evidence::default() };
     super::network::read(plan, trace, &mut observed);
     dns_waits(trace, &observed).into_values().flatten().map(|wait| wait.end).max()
 }
