@@ -62,10 +62,4 @@ events! {
     TimestampsRead { key: Token } "reads {key} before a write: a timestamp is in the future";
     TokenShortened { key: Token, actors: usize } "shortens the context of {key} for a client";
     WatchedReplicaRetired { key: Token } "stops watching {key} on a retired replica";
-
-    [SelfCheck]
-    /// Only earlier releases emit it.
-    ForeignAnswered { key: Token } "responds for a replica of {key} that it does not hold";
-    /// Only earlier releases emit it.
-    UnverifiedAnswered { key: Token } "responds with an unverified copy of {key}";
 }

@@ -38,8 +38,4 @@ events! {
     OwnerSavedEarly { unknown: usize } "saves the address of an owner at once";
     PauseNoticed "notices that it was paused";
     SilentBeforeDown { member: Member, silent_ns: u64 } "has long heard nothing of {member}";
-
-    [SelfCheck]
-    /// Only earlier releases emit it.
-    UnhelpedSuspicion { member: Member } "suspects {member} without any indirect ping";
 }

@@ -26,12 +26,4 @@ events! {
     StandingGiven { partition: u32 } "helps to recover the votes of partition {partition}";
     ValueAdopted { key: Token } "takes a plain value of {key} as a proposal";
     VotingBegins "begins to vote";
-
-    [SelfCheck]
-    /// Only earlier releases emit it.
-    MinorityDecided { key: Token } "wins a round for {key} without a majority";
-    /// Only earlier releases emit it.
-    UnsettledCounted { key: Token } "counts an unsettled copy of {key} in a read";
-    /// Only earlier releases emit it.
-    UnsyncedVoted { key: Token, batch: u64 } "votes on {key} before it has synced";
 }

@@ -41,10 +41,5 @@ events! {
 
     [SelfCheck]
     HintedCollected { key: Token } "collects {key}, though a member keeps a hint";
-    /// Only earlier releases emit it.
-    LiveValueCollected { key: Token } "collects {key}, which has a value";
     OldValueSent { key: Word, write: Write } "sends {write} of {key} from an unverified copy";
-    /// Only earlier releases emit it.
-    UnsyncedHandOffAcked { partition: u32 }
-        "acks data of partition {partition} before it has synced";
 }

@@ -16,10 +16,9 @@ use crate::oracle::{Check, Invariant, Ledger};
 /// At a step such as an ack, a power loss would keep each file that the node relies on.
 const DURABLE: Check = Check::safety(Invariant::Durability, "durable-before-trusted");
 /// The state with which a node votes on a register is in a durable batch of its log.
-pub(crate) const VOTE: Check =
-    Check::safety(Invariant::Linearizability, "sync-before-register-vote");
+const VOTE: Check = Check::safety(Invariant::Linearizability, "sync-before-register-vote");
 /// A copy that its sender removes next is in a durable batch of the log when a node acks it.
-pub(crate) const HAND_OFF: Check = Check::safety(Invariant::LostWrite, "sync-before-hand-off-ack");
+const HAND_OFF: Check = Check::safety(Invariant::LostWrite, "sync-before-hand-off-ack");
 
 /// Checks the objects for which a node has vouched.
 pub(crate) fn check_objects(node: NodeNo, steps: &[(u64, Step)], found: &mut Ledger) {

@@ -15,17 +15,16 @@ use crate::oracle::steps::{report, require};
 use crate::oracle::{Check, Invariant, Ledger};
 
 /// A node responds to a read only for a replica that the ring file on its disk lets it serve.
-pub(crate) const HOLDERS: Check = Check::safety(Invariant::Agreement, "only-holders-respond");
+const HOLDERS: Check = Check::safety(Invariant::Agreement, "only-holders-respond");
 /// No copy counts in a read that its engine has marked as unverified, until it was compared.
-pub(crate) const VERIFIED: Check = Check::safety(Invariant::StaleRead, "unverified-copy-read");
+const VERIFIED: Check = Check::safety(Invariant::StaleRead, "unverified-copy-read");
 /// An unverified copy brings no value back to an intact replica that had dropped it before the
 /// sender started.
 pub(crate) const OLD_VALUE: Check = Check::safety(Invariant::Resurrection, "unverified-value-sent");
 /// A round is won only after a majority of each replication factor has sent its votes.
-pub(crate) const MAJORITIES: Check =
-    Check::safety(Invariant::Linearizability, "register-majorities");
+const MAJORITIES: Check = Check::safety(Invariant::Linearizability, "register-majorities");
 /// In a read of a register, those votes are from replicas whose proposal has the promised ballot.
-pub(crate) const SETTLED: Check = Check::safety(Invariant::Linearizability, "only-votes-are-read");
+const SETTLED: Check = Check::safety(Invariant::Linearizability, "only-votes-are-read");
 
 /// Checks the reads to which one process has responded.
 pub(crate) fn check_reads(process: &[&Note], found: &mut Ledger) {

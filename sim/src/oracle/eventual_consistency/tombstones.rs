@@ -23,7 +23,7 @@ const UNHINTED: Check = Check::safety(Invariant::Resurrection, "hints-block-conf
 /// first survey. A driver also reports if it has ignored the hints that a survey named.
 pub(crate) const BLOCKED: Check = Check::safety(Invariant::Resurrection, "hints-block-collection");
 /// A collection removes no object from an engine that has a value without a TTL.
-pub(crate) const LIVE: Check = Check::safety(Invariant::LostWrite, "live-value-collected");
+const LIVE: Check = Check::safety(Invariant::LostWrite, "live-value-collected");
 
 /// The speed of the fastest clock that a plan can have.
 const CLOCK_PERCENT_MAX: u64 = 110;

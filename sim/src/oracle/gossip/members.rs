@@ -34,7 +34,7 @@ const OWN_PAUSE: Check = Check::liveness(Invariant::FailureDetection, "own-pause
 /// Some node hears of each clean shutdown.
 const GOODBYE: Check = Check::liveness(Invariant::FailureDetection, "goodbye-heard");
 /// Between its ping and its suspicion, a node asks a member that is up to ping too.
-pub(crate) const HELPED: Check = Check::safety(Invariant::FailureDetection, "indirect-ping");
+const HELPED: Check = Check::safety(Invariant::FailureDetection, "indirect-ping");
 
 /// A member that was heard within this many intervals is not down, whatever others report.
 const SILENT_MIN: u64 = 2;

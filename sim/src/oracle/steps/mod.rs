@@ -51,16 +51,8 @@ pub(super) const DISK_RECOVERY_NS: u64 = 10 * SECOND;
 
 /// The events by which a node, or a program in its own evidence, reports a violation of a check.
 const SELF_CHECKS: [(&str, Check); crate::events::SECOND_LOOKS.len()] = [
-    (node::ForeignAnswered::NAME, responses::HOLDERS),
     (node::HintedCollected::NAME, tombstones::BLOCKED),
-    (node::LiveValueCollected::NAME, tombstones::LIVE),
-    (node::MinorityDecided::NAME, responses::MAJORITIES),
     (node::OldValueSent::NAME, responses::OLD_VALUE),
-    (node::UnhelpedSuspicion::NAME, members::HELPED),
-    (node::UnsettledCounted::NAME, responses::SETTLED),
-    (node::UnsyncedHandOffAcked::NAME, promises::HAND_OFF),
-    (node::UnsyncedVoted::NAME, promises::VOTE),
-    (node::UnverifiedAnswered::NAME, responses::VERIFIED),
 ];
 
 /// A self-check that a program has put into its own evidence.

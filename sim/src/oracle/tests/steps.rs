@@ -297,6 +297,5 @@ fn one_request_makes_one_write_that_a_fallback_keeps_in_time() {
 
 #[test]
 fn what_a_node_finds_wrong_itself_is_a_violation() {
-    assert_eq!(judged(&[(1, Did::FindWrong("unverified_answered"))]), [6]);
     assert_eq!(judged(&[(1, Did::FindWrong("old_value_sent"))]), [4]);
 }
