@@ -92,8 +92,9 @@ mod tests {
             conflicts: conflicts.to_owned(),
         };
         assert_eq!(
-            table(&[bucket("cart", true, ""), bucket("sessions", false, "lww")]),
-            "BUCKET    KEYS  SIZE  CONFLICTS\ncart      2     9 B   ?\nsessions  ~2    ~9 B  lww\n"
+            table(&[bucket("cart", true, "siblings"), bucket("sessions", false, "lww")]),
+            "BUCKET    KEYS  SIZE  CONFLICTS\ncart      2     9 B   siblings\n\
+             sessions  ~2    ~9 B  lww\n"
         );
     }
 }
