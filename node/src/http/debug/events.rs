@@ -4,18 +4,14 @@ use std::collections::BTreeMap;
 
 use super::line::{Clock, Line};
 use crate::config::Config;
-use crate::domain::event::{self, Kind, Meaning, Member, Role};
+use crate::domain::event::{self, Kind, Meaning, Member};
 use crate::domain::ring::RingNumber;
 use crate::http::App;
 use crate::runtime::event::Noted;
 
-/// Earlier releases showed the numbers of these events, and of steps and self-checks, only as
-/// `token` and `detail`. So their lines have both fields too.
-const SHOWN_RAW: &str = "copy_changed dot_minted floor_raised identity_renewed member_forgotten \
-    minted_under name_contested name_wanted own_write_forgotten own_write_found proposer_given_up \
-    proposer_passed_over proposer_slow read_behind register_unsettled reserve_lent round_repeated \
-    seen_writes_forgotten sibling_dropped sibling_held sibling_hinted value_minted value_renewed \
-    write_minted";
+/// The fields of an event that the node does not declare, such as one of the runtime.
+const UNNAMED: [Option<(&str, Meaning)>; 2] =
+    [Some(("token", Meaning::Hash)), Some(("detail", Meaning::Number))];
 
 /// Names of the members that numbers in events stand for.
 #[derive(Debug, Default)]
@@ -57,29 +53,22 @@ pub fn described() -> impl Iterator<Item = &'static str> {
     kinds().into_keys()
 }
 
-/// The events by their names, each with whether its numbers are also shown as they are.
-fn kinds() -> BTreeMap<&'static str, (&'static Kind, bool)> {
-    let is_raw = |kind: &Kind| {
-        matches!(kind.role, Role::Step | Role::SelfCheck)
-            || SHOWN_RAW.split(' ').any(|name| name == kind.name)
-    };
-    event::ALL.into_iter().flatten().map(|kind| (kind.name, (kind, is_raw(kind)))).collect()
+/// The events by their names.
+fn kinds() -> BTreeMap<&'static str, &'static Kind> {
+    event::ALL.into_iter().flatten().map(|kind| (kind.name, kind)).collect()
 }
 
 /// Formats `events`, a JSON object a line.
 pub fn lines(events: &[Noted], names: &Names) -> String {
     let (clock, kinds) = (Clock::read(), kinds());
-    events.iter().map(|event| line(clock, event, kinds.get(event.kind), names)).collect()
+    events.iter().map(|event| line(clock, event, kinds.get(event.kind).copied(), names)).collect()
 }
 
-fn line(clock: Clock, event: &Noted, kind: Option<&(&Kind, bool)>, names: &Names) -> String {
+fn line(clock: Clock, event: &Noted, kind: Option<&Kind>, names: &Names) -> String {
     let mut line = Line::new(clock, event.at, &names.node);
     line.add("event", event.kind);
-    let fields = kind.map(|(kind, _)| kind.fields).unwrap_or_default();
-    let is_raw = kind.is_none_or(|(_, is_raw)| *is_raw);
-    let raw = [("token", Meaning::Hash), ("detail", Meaning::Number)].map(|f| is_raw.then_some(f));
-    let numbers = [event.token, event.detail].into_iter().cycle();
-    for (field, number) in fields.into_iter().chain(raw).zip(numbers) {
+    let fields = kind.map_or(UNNAMED, |kind| kind.fields);
+    for (field, number) in fields.into_iter().zip([event.token, event.detail]) {
         let Some((name, meaning)) = field else { continue };
         match meaning {
             Meaning::Number | Meaning::Fault => line.add(name, number),
@@ -125,7 +114,7 @@ mod tests {
             shown("member_down", 1, 4, 0),
             shown("write_forwarded", 0xada, 1, 0),
             shown("ring_adopted", 3, 0xbeef, 0),
-            shown("hint_sent", 0xada, n2, 0).replace(&n2.to_string(), "N2"),
+            shown("hint_sent", 0xada, n2, 0),
             shown("floor_raised", 16, 0, 0),
             shown("new_event", 5, u64::MAX, 0),
         ];
@@ -134,15 +123,15 @@ mod tests {
         "node":"n1","event":"member_down","member":"0000000000000001","incarnation":4}
         "node":"n1","event":"write_forwarded","key":"0000000000000ada","to":"n2"}
         "node":"n1","event":"ring_adopted","ring":"3","digest":"000000000000beef"}
-        "node":"n1","event":"hint_sent","key":"0000000000000ada","owner":"n2","token":"0000000000000ada","detail":N2}
-        "node":"n1","event":"floor_raised","floor":16,"token":"0000000000000010","detail":0}
+        "node":"n1","event":"hint_sent","key":"0000000000000ada","owner":"n2"}
+        "node":"n1","event":"floor_raised","floor":16}
         "node":"n1","event":"new_event","token":"0000000000000005","detail":18446744073709551615}
         "#);
     }
 
     #[test]
     fn no_field_of_an_event_collides_with_one_of_its_line() {
-        let taken = ["time", "node", "event", "skipped", "token", "detail"];
+        let taken = ["time", "node", "event", "skipped"];
         for kind in event::ALL.concat() {
             let collides = kind.fields.iter().flatten().any(|(name, _)| taken.contains(name));
             assert!(!collides, "{kind:?}");
