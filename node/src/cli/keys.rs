@@ -196,7 +196,9 @@ impl KeyArgs {
     ) -> Result<(Response, Option<String>), Failure> {
         let timeout =
             self.request.timeout_ms.map_or(TIMEOUT, |ms| Duration::from_millis(ms) + EXTRA_TIME);
-        block_on(ask_with(&self.request.node, request, headers, wait + timeout))
+        block_on(async {
+            Ok(ask_with(&self.request.node, request, headers, wait + timeout).await?)
+        })
     }
 
     /// The context that replaces no value. Unlike a missing one, it also holds in a linearizable

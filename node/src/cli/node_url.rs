@@ -119,13 +119,32 @@ pub(super) async fn ask(
     Ok(ask_with(node, request, HeaderMap::new(), timeout).await?.0)
 }
 
+/// A request that got no response.
+pub(super) struct Unanswered {
+    pub(super) failure: Failure,
+    /// True for a write that was sent.
+    pub(super) may_have_effect: bool,
+}
+
+impl From<Failure> for Unanswered {
+    fn from(failure: Failure) -> Self {
+        Self { failure, may_have_effect: false }
+    }
+}
+
+impl From<Unanswered> for Failure {
+    fn from(unanswered: Unanswered) -> Self {
+        unanswered.failure
+    }
+}
+
 /// [`ask`] with further `headers`. Also returns the ETag of the answer.
 pub(super) async fn ask_with(
     node: &NodeUrl,
     request: Request,
     headers: HeaderMap,
     timeout: Duration,
-) -> Result<(Response, Option<String>), Failure> {
+) -> Result<(Response, Option<String>), Unanswered> {
     let deadline = time::now() + timeout;
     let address = addresses::choose(&node.at.to_string(), deadline).await?;
     let credentials = node.credentials(address, deadline).await?;
@@ -133,13 +152,14 @@ pub(super) async fn ask_with(
     let answer = send_once(credentials.client(address), request, headers, deadline).await;
     answer.map_err(|error| match error {
         ClientError::Broken { .. } | ClientError::Deadline { sent: true, .. } if is_write => {
-            Failure::unavailable(format!("{error}\n  {MAY_HAVE_EFFECT}"))
+            let failure = Failure::unavailable(format!("{error}\n  {MAY_HAVE_EFFECT}"));
+            Unanswered { failure, may_have_effect: true }
         }
         ClientError::Broken { .. }
         | ClientError::Deadline { .. }
         | ClientError::Invalid { .. }
         | ClientError::Connect { .. }
-        | ClientError::TooLarge { .. } => no_response(&error),
+        | ClientError::TooLarge { .. } => no_response(&error).into(),
     })
 }
 
@@ -159,11 +179,6 @@ async fn send_once(
 
 const MAY_HAVE_EFFECT: &str =
     "it may have taken effect: check that before you run the command again";
-
-/// True if the write for which [`ask_with`] has `failed` was sent.
-pub(super) fn was_sent(failed: &Failure) -> bool {
-    failed.message.ends_with(MAY_HAVE_EFFECT)
-}
 
 /// Makes a failure of a request that got no response.
 fn no_response(error: &ClientError) -> Failure {

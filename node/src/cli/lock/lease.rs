@@ -10,7 +10,7 @@ use hyper::header::{HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use rand::Rng as _;
 use serde_json::{Value, json};
 
-use super::super::node_url::{ask_with, failure, was_sent};
+use super::super::node_url::{ask_with, failure};
 use super::super::{Exit, Failure};
 use super::{Args, now};
 use crate::client::{Request, Response, kv_target};
@@ -296,8 +296,10 @@ impl<'a> Lease<'a> {
         let node = &self.args.node[self.failures.get() % self.args.node.len()];
         let timeout = timeout + wait.unwrap_or_default();
         let answer = ask_with(node, request, headers.collect(), timeout).await;
-        self.is_outcome_unknown
-            .set(answer.as_ref().map_or_else(was_sent, |(response, _)| leaves_doubt(response)));
+        self.is_outcome_unknown.set(match &answer {
+            Ok((response, _)) => leaves_doubt(response),
+            Err(unanswered) => unanswered.may_have_effect,
+        });
         let failed = match answer {
             Ok((response, etag)) if is_about_the_key(&response) => {
                 let digits = etag.as_deref().map(|etag| etag.trim_start_matches("W/\""));
@@ -305,7 +307,7 @@ impl<'a> Lease<'a> {
             }
             Ok((response, _)) if response.status == 501 => self.has_no_etag(),
             Ok((response, _)) => failure(&format!("cannot lock {}", self.name()), &response),
-            Err(failed) => failed,
+            Err(unanswered) => unanswered.failure,
         };
         self.failures.set(self.failures.get() + 1);
         Err(failed)
