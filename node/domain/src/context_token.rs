@@ -92,7 +92,6 @@ pub enum TokenError {
 /// stamp in the context, or an expiry; 0 if there is neither.
 pub fn encode(context: &CausalContext, newest_ms: u64, key: &Key) -> String {
     let version = if newest_ms == 0 { VERSION } else { STAMPED };
-    // Nodes of earlier versions know only the first two forms, so those come first.
     let mut token = encode_as(version, context, newest_ms, key);
     if token.len() > TOKEN_BYTES_MAX {
         if event::ARE_READ {

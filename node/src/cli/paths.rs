@@ -1,8 +1,7 @@
 //! Expands `~` and variables in the paths of settings and arguments.
 //!
 //! No shell sees a configuration file, a systemd unit or `--data=~/x`. A path that exists as it is
-//! typed stays as it is: earlier releases expanded nothing, so a node may have its data in a
-//! directory named `~`.
+//! typed stays as it is: a node may have its data in a directory named `~`.
 
 use std::ffi::{OsStr, OsString};
 use std::io::ErrorKind;

@@ -10,7 +10,7 @@ use crate::machine::NodeNo;
 pub(crate) struct Protocol {
     /// The token of each key. Empty: unknown.
     pub(crate) tokens: Vec<u64>,
-    /// Events of nodes, in order. Empty in runs with an older version.
+    /// Events of nodes, in order.
     pub(crate) notes: Vec<Note>,
     /// Which processes nodes had the records of, in order.
     pub(crate) records: Vec<Record>,

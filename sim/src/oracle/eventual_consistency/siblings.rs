@@ -83,8 +83,7 @@ pub(crate) fn check(
     let Some(limit) = evidence.rules.siblings_max else { return };
     for refusal in &view.refusals {
         found.count(SIBLING_LIMIT, slack(refusal.horizon, refusal.op.end_ns));
-        // Fallbacks of an earlier release refuse such writes, and such runs have no layout.
-        if view.last_write && evidence.network.layout.is_some() {
+        if view.last_write {
             let id = refusal.op.id;
             let explanation = format!("{id} was refused for siblings, though the last write wins.");
             found.report(story.violation(SIBLING_LIMIT, view.key, vec![id], explanation));

@@ -14,7 +14,7 @@ use crate::oracle::{Check, Invariant, Ledger};
 const IN_STORAGE: Check = Check::safety(Invariant::StaleRead, "acks-reach-storage");
 
 pub(crate) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Ledger) {
-    // Nodes of an earlier release do not tell what they write.
+    // A stand-in for the store does not tell what it writes.
     if evidence.engines.is_empty() {
         return;
     }

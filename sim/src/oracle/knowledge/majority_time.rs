@@ -188,7 +188,7 @@ impl<'a> MajorityTime<'a> {
 
     /// The largest error with which `node` reads the clock of `peer`. `None`: it may not hear it.
     fn link_error_ns(&self, node: NodeNo, peer: NodeNo, from_ns: u64, to_ns: u64) -> Option<i128> {
-        // Runs with an earlier release, which tells no clocks, have no such notes.
+        // A run without steps does not tell how nodes have corrected their clocks.
         self.evidence.data.corrections.as_ref().filter(|_| !self.evidence.data.changes_ring)?;
         let health = self.faults.between(from_ns.saturating_sub(REMEMBERED_NS), to_ns);
         health.can_call(node, peer).then_some(())?;

@@ -8,7 +8,7 @@
 //! **Accuses** also what a node finds wrong itself when it looks at its work again
 //! ([`SELF_CHECKS`]).
 //!
-//! Runs with nodes of an older version have no steps. These exemptions are common to several files:
+//! These exemptions are common to several files:
 //!
 //! Exemption `replica-moves`: The replica moves in a ring that the node may be using, or that ring
 //! was replaced before all nodes were ready. For `copy-or-hint` and `read-repair`, all replicas

@@ -1,7 +1,7 @@
 //! Records removals from the decided rings.
 //!
 //! Each ring lists the nodes that were removed. The harness reads that list from a node's disk
-//! whenever the node takes a ring, so this also works for nodes of earlier releases.
+//! whenever the node takes a ring.
 //!
 //! A removal is pending while some node's ring lists it, and the ring of the removed node does not.
 //! That ends when the node hears of it, or when all others have lost the ring.

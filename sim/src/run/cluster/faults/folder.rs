@@ -144,7 +144,7 @@ impl Faults {
         is_damaged.then_some(()).ok_or(Skipped)
     }
 
-    /// True if `node` can tell each loss in `file` by its file `last-batch`. An earlier version
+    /// True if `node` can tell each loss in `file` by its file `last-batch`. Release 0.1.2
     /// does not write that.
     fn must_notice(&self, node: NodeNo, file: Kept) -> bool {
         if trace::count(events::EarlierVersion::NAME) > 0 {

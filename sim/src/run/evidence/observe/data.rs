@@ -64,7 +64,7 @@ pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {
             _ => {},
         });
     }
-    // A run has steps only if all its nodes emit the events of this release.
+    // A stand-in for the store notes no steps.
     if !observed.steps.is_empty() {
         data.fallback_replies = Some(fallback_replies);
         data.corrections = Some(corrections);

@@ -27,7 +27,7 @@ pub(super) enum Remedy {
     Join,
 }
 
-/// An error response, or another reason to try again. Earlier releases send no codes.
+/// An error response, or another reason to try again.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(crate) struct Refusal {
     #[serde(default)]

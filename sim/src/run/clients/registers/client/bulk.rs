@@ -72,12 +72,10 @@ impl Client {
         let next = page["next"].as_str().and_then(|next| place_of(next.to_owned(), '/').ok());
         let next = next.and_then(|next| Cursor::parse(ALL_BUCKETS, &next));
         let got = match page["items"].as_array()?.iter().find(is_key) {
-            // An earlier release exports no ETags.
             Some(line) => outcome(Asked::Read, (200, line["value"].clone(), Some(etag_in(line)?))),
             None if next.is_none_or(|next| next.token > token) => Got::Value(None),
             None => return None,
         };
-        // An earlier release has no floor either, and its pages may lack keys.
         let etag = page["etag_floor"].as_str()?.parse().ok()?;
         let end_ns = self.end((node, start_ns), key, Asked::Read, got);
         Some(Floor::Exported { key, etag, start_ns, end_ns })
