@@ -572,8 +572,8 @@ fn start_background(
         min: TombstoneCollection::search_every(quiet) * ring_size_factor,
         max: period,
     };
-    let generation =
-        Generation::start_with(engine.clone(), gossip.clone(), raise_every, Some(ring.clone()));
+    let generation = Generation::start(engine.clone(), gossip.clone(), raise_every);
+    ring.raise_on_hand_over(generation.clone());
     let tombstones = Arc::new(TombstoneCollection::start(
         replica.clone(),
         cluster.clone(),

@@ -25,8 +25,6 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{Mutex, Notify};
 
 use super::gossip::Gossip;
-use super::recovery::{Recovery, Stage};
-use super::ring::RingKeeper;
 use super::worker::{Status, Tasks, Worker};
 use crate::domain::event;
 use crate::runtime::{mutant, task, time};
@@ -61,17 +59,6 @@ impl Generation {
     /// Raises the generation of the folder of `engine` from now on. `gossip` tells it to other
     /// members.
     pub fn start(engine: Engine, gossip: Gossip, raise_every: RaiseEvery) -> Arc<Self> {
-        Self::start_with(engine, gossip, raise_every, None)
-    }
-
-    /// [`start`](Self::start) for a node whose ring `keeper` keeps. That node follows rivals
-    /// itself.
-    pub(crate) fn start_with(
-        engine: Engine,
-        gossip: Gossip,
-        raise_every: RaiseEvery,
-        keeper: Option<Arc<RingKeeper>>,
-    ) -> Arc<Self> {
         let generation = Arc::new(Self {
             engine,
             gossip,
@@ -81,13 +68,6 @@ impl Generation {
             tasks: Tasks::default(),
         });
         generation.tasks.spawn(generation.clone().run());
-        match keeper {
-            Some(keeper) => keeper.raise_on_hand_over(generation.clone()),
-            None => {
-                let recovery = Recovery::new(&generation.engine, &generation.gossip, Stage::Member);
-                generation.tasks.spawn(recovery.follow());
-            }
-        }
         generation
     }
 

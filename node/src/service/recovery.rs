@@ -41,8 +41,6 @@ pub(crate) struct Recovery {
 pub(crate) enum Stage {
     /// It has minted nothing, and has no ring yet.
     Starting,
-    /// It is a member without a ring.
-    Member,
     /// It serves.
     Serving(Arc<RingKeeper>, LocalInfo),
 }
@@ -79,7 +77,7 @@ impl Recovery {
             (Step::RetireHints, _) => engine.retire_hints(findings.hints_through_ms).await?,
             (Step::Review, Stage::Serving(keeper, _)) => keeper.review_all().await?,
             // Each start reviews the replicas before it serves them.
-            (Step::Review, Stage::Starting | Stage::Member) => {}
+            (Step::Review, Stage::Starting) => {}
             (Step::Supersede, _) if findings.generation == 0 => {}
             // Under the old id the node would mint dots that exist already.
             (Step::Supersede, Stage::Starting) => {
@@ -87,15 +85,13 @@ impl Recovery {
                 tracing::warn!(id = %renewed.node, "the data folder has a new id");
                 gossip.renew(renewed.node, renewed.generation);
             }
-            (Step::Supersede, Stage::Member | Stage::Serving(..)) => {
+            (Step::Supersede, Stage::Serving(_, local)) => {
                 let raised = engine.raise_generation(findings.generation).await;
                 let generation = raised.map_err(io::Error::other)?;
                 event::OtherProcessOutdone { other_generation: findings.generation, generation }
                     .note();
                 gossip.raise_generation(generation);
-                if let Stage::Serving(_, local) = stage {
-                    local.heed_warnings_above(findings.generation);
-                }
+                local.heed_warnings_above(findings.generation);
             }
         }
         Ok(())
@@ -131,7 +127,7 @@ impl Recovery {
         let warning = async {
             match &self.stage {
                 Stage::Serving(_, local) => local.outdated().await,
-                Stage::Starting | Stage::Member => future::pending().await,
+                Stage::Starting => future::pending().await,
             }
         };
         tokio::select! {
