@@ -29,11 +29,13 @@
 //! Source: DeCandia et al., "Dynamo" (2007), 4.6.
 
 mod delivery;
+mod owners;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::BoxFuture;
+use serde::{Deserialize, Serialize};
 
 use super::governor::Governor;
 use super::metrics::Metrics;
@@ -119,6 +121,18 @@ pub enum Home {
         /// Number of replicas there.
         replicas: u8,
     },
+}
+
+/// Hints for one member, or for all of a datacenter.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KeptHints {
+    /// The name of the member, or `@` and that of the datacenter.
+    pub owner: String,
+    /// Their number.
+    pub count: u64,
+    /// Age of the oldest one.
+    pub oldest_ms: u64,
 }
 
 /// The hints for one owner, for people.

@@ -22,7 +22,7 @@ use super::anti_entropy::AntiEntropy;
 use super::calls;
 use super::cluster::View;
 use super::coordinator::Coordinator;
-use super::worker::{Progress, Status, Tasks, Worker, absent_members};
+use super::worker::{Progress, Status, Tasks, Worker};
 use crate::domain::event;
 use crate::domain::knob;
 use crate::domain::quorum::Slots;
@@ -203,7 +203,7 @@ impl Worker for Registers {
         Status {
             doing: "recovers its votes from the other replicas".to_owned(),
             progress: Some(Progress { done: all.saturating_sub(due), all, of: "partitions" }),
-            waits_for: absent_members(coordinator.cluster()),
+            waits_for: coordinator.cluster().absent_members(),
         }
     }
 

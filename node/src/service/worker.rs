@@ -18,7 +18,6 @@ use std::sync::{Mutex, PoisonError};
 
 use futures_util::future::{self, BoxFuture};
 
-use super::cluster::Cluster;
 use crate::runtime::task::{self, JoinHandle};
 use crate::storage::Engine;
 
@@ -105,17 +104,6 @@ impl Worker for Compaction {
     fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(future::ready(()))
     }
-}
-
-/// The members that hold partitions and are away, as part of a sentence: "n2 and n3, which are
-/// unavailable". `None`: all are there.
-pub(super) fn absent_members(cluster: &Cluster) -> Option<String> {
-    let view = cluster.view();
-    let owners = view.owners().into_iter();
-    let absent: Vec<&str> =
-        owners.filter(|node| !view.is_live(*node)).map(|node| view.name(node)).collect();
-    let verb = if absent.len() == 1 { "is" } else { "are" };
-    (!absent.is_empty()).then(|| format!("{}, which {verb} unavailable", listed(&absent)))
 }
 
 /// Names as part of a sentence: "n1, n2 and 5 more".

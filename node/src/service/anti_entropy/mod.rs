@@ -46,7 +46,7 @@ use super::cluster::Cluster;
 use super::governor::Governor;
 use super::metrics::Metrics;
 use super::replica::Replica;
-use super::worker::{Progress, Status, Tasks, Worker, absent_members};
+use super::worker::{Progress, Status, Tasks, Worker};
 use crate::domain::anti_entropy::exchange::Summary;
 use crate::domain::anti_entropy::partners::{Candidate, OwnCopy};
 use crate::domain::anti_entropy::schedule::{Place, Schedule};
@@ -415,7 +415,7 @@ impl Worker for AntiEntropy {
                 megabytes(pace.bytes_per_s_max),
             )
         });
-        let absent = absent_members(&self.shared.cluster).filter(|_| done < all);
+        let absent = self.shared.cluster.absent_members().filter(|_| done < all);
         Status {
             doing: doing.to_owned(),
             progress: (all > 0).then_some(progress),

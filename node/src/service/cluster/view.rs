@@ -238,13 +238,13 @@ impl View {
     }
 
     /// The datacenter with replicas whose hints are kept under this name; `None`: there is none.
-    pub(super) fn datacenter_called(&self, owner: &str) -> Option<DatacenterId> {
+    pub(crate) fn datacenter_called(&self, owner: &str) -> Option<DatacenterId> {
         let datacenter = self.ring.record().datacenter(owner.strip_prefix('@')?)?;
         Some(datacenter).filter(|at| !self.ring.homes_part(*at).is_empty())
     }
 
     /// A live node of `datacenter` that holds data.
-    pub(super) fn live_owner_in(&self, datacenter: DatacenterId) -> Option<NodeIndex> {
+    pub(crate) fn live_owner_in(&self, datacenter: DatacenterId) -> Option<NodeIndex> {
         let nodes = self.ring.preference_list(PartitionId(0), datacenter);
         nodes.iter().copied().find(|node| self.is_live(*node))
     }

@@ -13,6 +13,7 @@ use crate::rpc::message::register::GetStanding;
 use crate::runtime::time;
 use crate::service::calls;
 use crate::service::replica::bulk::PeerRequest;
+use crate::service::replica::requests::AnsweredHere;
 
 /// The copies that count in a listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +34,7 @@ impl Counted {
 
 impl Coordinator {
     /// Like [`reply_of`](Self::reply_of), for a copy that is `counted` before and after its reply.
-    pub(super) async fn counted_reply<C: PeerRequest>(
+    pub(super) async fn counted_reply<C: PeerRequest + AnsweredHere>(
         &self,
         head: RequestHead,
         (token, counted): (Token, Counted),

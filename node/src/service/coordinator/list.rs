@@ -24,6 +24,7 @@ use crate::rpc::local_time;
 use crate::rpc::message::{List, ListBucket, RequestHead};
 use crate::runtime::time;
 use crate::service::replica::bulk::PeerRequest;
+use crate::service::replica::requests::AnsweredHere;
 
 /// Keys of an answer that are repaired.
 const REPAIRS_MAX: usize = 64;
@@ -191,7 +192,7 @@ impl Coordinator {
 
     /// Returns the pages of enough home replicas of the partition of `token`. `request` makes the
     /// question for one. `accept` returns the page of a node if it counts.
-    pub(super) async fn pages<C: PeerRequest>(
+    pub(super) async fn pages<C: PeerRequest + AnsweredHere>(
         &self,
         head: RequestHead,
         token: Token,
@@ -281,7 +282,7 @@ impl Coordinator {
 
     /// Asks one home replica for its page. Returns the node that was asked, and the page. `None`:
     /// it has none that counts.
-    pub(super) async fn reply_of<C: PeerRequest>(
+    pub(super) async fn reply_of<C: PeerRequest + AnsweredHere>(
         &self,
         head: RequestHead,
         token: Token,

@@ -70,6 +70,7 @@ use super::hot_keys::HotKeys;
 use super::metrics::Metrics;
 use super::replica::Replica;
 use super::replica::bulk::PeerRequest;
+use super::replica::requests::AnsweredHere;
 use super::turns::Turns;
 use crate::domain::event;
 use crate::domain::key::{Key, Token};
@@ -233,7 +234,7 @@ impl Coordinator {
     /// Sends `request` to the node that holds its replica of `partition`, wherever that is. Repeats
     /// it while that node cannot be reached or refuses for a temporary reason. Returns the node
     /// that was asked last.
-    async fn ask_holder<C: PeerRequest>(
+    async fn ask_holder<C: PeerRequest + AnsweredHere>(
         &self,
         head: RequestHead,
         partition: PartitionId,

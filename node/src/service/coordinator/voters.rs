@@ -12,11 +12,12 @@ use crate::domain::ring::{NodeIndex, ReplicaId};
 use crate::rpc::message::{ListBucket, RequestHead};
 use crate::runtime::mutant;
 use crate::service::replica::bulk::PeerRequest;
+use crate::service::replica::requests::AnsweredHere;
 
 impl Coordinator {
     /// Like [`reply_of`](Self::reply_of), but a reply counts only if its node voted in the
     /// partition of `token` before and after it.
-    pub(super) async fn reply_of_voter<C: PeerRequest>(
+    pub(super) async fn reply_of_voter<C: PeerRequest + AnsweredHere>(
         &self,
         head: RequestHead,
         token: Token,

@@ -217,7 +217,8 @@ fn unverified(state: &State) -> Vec<Finding> {
 mod tests {
     use super::super::{Answer, RingState};
     use super::*;
-    use crate::service::overview::report::{Doubt, KeptHints, Report};
+    use crate::service::hints::KeptHints;
+    use crate::service::overview::report::{Doubt, Report};
 
     const HOUR: Duration = Duration::from_secs(3600);
 

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::service::hints::KeptHints;
+
 /// What one node tells about itself. It crosses the wire as JSON, and each field may be missing:
 /// the node may have another version.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,18 +44,6 @@ pub struct Doubt {
     pub health: String,
     /// How long it has thought so.
     pub for_ms: u64,
-}
-
-/// Hints for one member, or for all of a datacenter.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct KeptHints {
-    /// The name of the member, or `@` and that of the datacenter.
-    pub owner: String,
-    /// Their number.
-    pub count: u64,
-    /// Age of the oldest one.
-    pub oldest_ms: u64,
 }
 
 impl Report {

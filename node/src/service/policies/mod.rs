@@ -93,7 +93,12 @@ impl BucketPolicies {
         self.changed.notify_waiters();
     }
 
-    fn drop_wish(&self, bucket: &str) {
+    /// Policies of the config that the cluster has neither granted nor refused yet.
+    pub(super) fn wishes(&self) -> BTreeMap<String, BucketPolicy> {
+        self.read().wishes.clone()
+    }
+
+    pub(super) fn drop_wish(&self, bucket: &str) {
         self.write().wishes.remove(bucket);
         self.changed.notify_waiters();
     }

@@ -75,7 +75,7 @@ impl Start {
     }
 
     /// True if the data directory has the base.
-    pub(super) fn is_saved(&self) -> bool {
+    pub(crate) fn is_saved(&self) -> bool {
         self.is_saved
     }
 

@@ -70,7 +70,7 @@ impl Shared {
                 is_saved =
                     self.keeper.replica().engine().save_base_policies(&catalog).await.is_ok();
             }
-            let wishes = self.policies().read().wishes.clone();
+            let wishes = self.policies().wishes();
             for (bucket, policy) in wishes {
                 let created = self.keeper.decide_bucket(&bucket, policy).await;
                 if created.as_ref().err().is_none_or(CreateError::is_final) {

@@ -1,18 +1,17 @@
 //! How many bytes of one key a request for a replica moves. The key's window at that peer limits
 //! them.
 
-use super::requests::AnsweredHere;
 use crate::domain::key::Key;
 use crate::rpc::message::census::GetCensus;
 use crate::rpc::message::register::Vote;
-use crate::rpc::message::{Fetch, Fetched, List, ListBucket, Replicate};
+use crate::rpc::message::{Call, Fetch, Fetched, List, ListBucket, Replicate};
 
 /// A message is large from this size on.
 pub(in crate::service) const LARGE_BYTES: usize = 64 << 10;
 
 /// A request that a coordinator sends to the holder of a replica.
 pub(in crate::service) trait PeerRequest:
-    AnsweredHere<Reply: Send + 'static> + Clone + Send + Sync + 'static
+    Call<Reply: Send + 'static> + Clone + Send + Sync + 'static
 {
     /// The key whose window it needs. `None`: it is small, or about no single key.
     fn bulk_key(&self) -> Option<&Key> {

@@ -11,7 +11,7 @@ use crate::domain::membership::Health;
 use crate::rpc::message::{GetReport, RequestHead};
 use crate::runtime::{fs, mutant, time};
 use crate::service::calls;
-use crate::service::overview::KeptHints;
+use crate::service::hints::KeptHints;
 
 /// A disk that hangs must not hold up the report.
 pub(crate) const SPACE_WITHIN: Duration = Duration::from_millis(200);

@@ -24,7 +24,7 @@ use super::cluster::Cluster;
 use super::generation::Generation;
 use super::metrics::Metrics;
 use super::replica::Replica;
-use super::worker::{Progress, Status, Tasks, Worker, absent_members};
+use super::worker::{Progress, Status, Tasks, Worker};
 
 /// Searches for candidates in one quiet time.
 const SEARCHES: u32 = 8;
@@ -104,7 +104,7 @@ impl Worker for TombstoneCollection {
         let progress = Progress { done: driver_status.removed, all, of: "keys" };
         let cluster = &self.answering.cluster;
         let holds_data = self.answering.replica.partitions().all_held().next().is_some();
-        let absent = absent_members(cluster).filter(|_| holds_data).map(|absent| {
+        let absent = cluster.absent_members().filter(|_| holds_data).map(|absent| {
             format!("{absent}: a key is removed only after every member said that it is not needed")
         });
         let waits_for = absent.or_else(|| driver_status.waits_for.clone().filter(|_| left > 0));
