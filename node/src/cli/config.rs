@@ -8,7 +8,7 @@ use super::status::counted;
 use super::{Exit, Failure, block_on, print};
 use crate::config::Config;
 use crate::runtime::fs::{File, OpenMode};
-use crate::service::secrets;
+use crate::service::base::secrets;
 
 /// Size after which a file cannot be a configuration.
 const FILE_BYTES_MAX: usize = 4 * 1024 * 1024;

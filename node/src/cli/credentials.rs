@@ -20,7 +20,7 @@ use super::token::{COMMAND_EXPIRES, now_s, of_command};
 use crate::client::{Client, bearer};
 use crate::config::{ACCESS_TOKEN, AUTHORITY};
 use crate::domain::access::secret::Secrets;
-use crate::service::secrets;
+use crate::service::base::secrets;
 use crate::tls::Trust;
 
 mod pasted_token;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::status::size;
 use super::{Exit, Failure, block_on, print};
-use crate::service::roster::{self, RosterError};
+use crate::service::gossip::roster::{self, RosterError};
 use crate::storage::fsck::{Finding, Outcome, Report, Verdict, check};
 use crate::storage::{OpenError, Salvaged, TokenRange, accept_loss};
 

@@ -44,7 +44,7 @@ pub(super) fn run(args: &Args, role: Role) -> Result<Exit, Failure> {
             config.node
         )));
     }
-    crate::service::secrets::check_exposure(&config)
+    crate::service::base::secrets::check_exposure(&config)
         .map_err(|error| Failure::usage(format!("{}: {error}", args.config.display())))?;
     let command = start_command(role, &args.config);
     let invocation = Invocation { cluster_id: configured_cluster_id()?, command };

@@ -14,7 +14,7 @@ use crate::domain::access::secret::Secrets;
 use crate::domain::access::token::{AccessToken, AccessTokenId, NAME_BYTES_MAX};
 use crate::http::date::rfc3339;
 use crate::runtime::{rng, time};
-use crate::service::secrets;
+use crate::service::base::secrets;
 
 /// How long the token of one command is valid. Clocks may differ by less.
 pub(super) const COMMAND_EXPIRES: Duration = Duration::from_secs(3600);

@@ -18,9 +18,9 @@ use super::query::{self, Conflicts, page_token};
 use crate::domain::membership::View;
 use crate::domain::ring::{NodeIndex, PartitionId, Ring};
 use crate::runtime::time;
-use crate::service::conflicts;
-use crate::service::hot_keys::Hottest;
-use crate::service::worker::Status;
+use crate::service::base::worker::Status;
+use crate::service::coordinator::hot_keys::Hottest;
+use crate::service::status::conflicts;
 
 /// A JSON answer.
 pub(super) type Json = ([(HeaderName, &'static str); 1], String);

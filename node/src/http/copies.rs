@@ -22,7 +22,7 @@ use crate::domain::object::Object;
 use crate::domain::ring::NodeIndex;
 use crate::rpc::message::RequestHead;
 use crate::runtime::time;
-use crate::service::calls;
+use crate::service::cluster::calls;
 use crate::service::coordinator::{Copy, Wanted};
 
 /// What the paths begin with.

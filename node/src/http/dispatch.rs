@@ -37,7 +37,7 @@ use super::{App, REQUEST_ID, batch, changes, copies, foreign_pages, kv, list, op
 use crate::domain::catalog::BucketPolicy;
 use crate::domain::key::Printable;
 use crate::runtime::time;
-use crate::service::metrics::Answers;
+use crate::service::base::metrics::Answers;
 
 /// Header of reads in a bucket without siblings. It tells clients that they cannot merge there.
 const CONFLICT_POLICY: HeaderName = HeaderName::from_static("conflict-policy");

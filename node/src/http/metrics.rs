@@ -20,7 +20,7 @@ use crate::domain::ring::{DatacenterId, NodeIndex, PartitionId};
 use crate::runtime::fs::{self};
 use crate::runtime::time;
 use crate::service::cluster::View;
-use crate::service::hints::OwnerStats;
+use crate::service::repair::hints::OwnerStats;
 use crate::service::ring::condition::SPACE_WITHIN;
 use crate::storage::Stats;
 

@@ -11,7 +11,7 @@ use starling_api::overview as api;
 use super::App;
 use super::cluster::{Json, as_json, value_of};
 use crate::runtime::time;
-use crate::service::overview::{Answer, Finding, Node, Overview, Traffic};
+use crate::service::status::overview::{Answer, Finding, Node, Overview, Traffic};
 
 /// `GET /v1/cluster/overview`.
 pub(super) async fn overview(State(app): State<Arc<App>>) -> Json {

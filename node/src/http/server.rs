@@ -45,7 +45,7 @@ use crate::config::Config;
 use crate::domain::event;
 use crate::runtime::net::{self, TcpListener, TcpStream};
 use crate::runtime::{task, time};
-use crate::service::metrics::Metrics;
+use crate::service::base::metrics::Metrics;
 use crate::tls::{Accepted, Stream, Tls};
 
 /// Size of the buffer for bytes that are thrown away.

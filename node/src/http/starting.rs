@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::dispatch::Dispatcher;
 use super::ops;
 use super::problem::Problem;
-use crate::service::starting::{Progress, SilentSeed};
+use crate::service::gossip::starting::{Progress, SilentSeed};
 
 /// The [`Dispatcher`] that new connections get. It changes once, when the node begins to serve.
 #[derive(Clone)]

@@ -19,6 +19,8 @@
 //!   ── fetch ──▶ n4
 //! ```
 
+pub(super) mod bulk;
+pub(crate) mod calls;
 mod clocks;
 mod key_windows;
 mod speed;
@@ -33,7 +35,7 @@ use tokio::sync::Notify;
 pub(crate) use self::clocks::Electorate;
 pub(super) use self::speed::CallKind;
 pub use self::view::{Homes, View};
-use super::worker::listed;
+use super::base::worker::listed;
 use crate::domain::membership::Health;
 use crate::domain::ring::{NodeIndex, PartitionId, ReplicaId, Ring, RingNumber};
 use crate::rpc::Peer;

@@ -16,8 +16,11 @@
 
 pub(crate) mod cluster_id;
 mod directory;
+pub mod generation;
 mod lookups;
 pub(crate) mod own_address;
+pub mod roster;
+pub mod starting;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -27,8 +30,8 @@ use futures_util::FutureExt;
 use tokio::sync::Notify;
 
 use self::lookups::Lookups;
+use super::base::secrets::CurrentSecrets;
 use super::cluster::Cluster;
-use super::secrets::CurrentSecrets;
 use crate::domain::access::secret::Secret;
 use crate::domain::causality::NodeId;
 use crate::domain::clocks::LocalTime;

@@ -6,17 +6,17 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::sync::Semaphore;
 
-use super::acks::Acks;
-use super::anti_entropy::answering::Answering;
+use super::base::metrics::Metrics;
 use super::coordinator::{Coordinator, Wanted};
 use super::gossip::Gossip;
-use super::hints;
-use super::metrics::Metrics;
-use super::overview::Observer;
+use super::repair::anti_entropy::answering::Answering;
+use super::repair::hints;
+use super::repair::tombstones;
+use super::replica::acks::Acks;
 use super::replica::requests::{AnsweredHere, in_time};
 use super::replica::{Intent, Replica, pair_bytes};
 use super::ring::RingKeeper;
-use super::tombstones;
+use super::status::overview::Observer;
 use crate::domain::causality::Dot;
 use crate::domain::event;
 use crate::domain::key::Key;
@@ -220,7 +220,8 @@ impl Handler for PeerService {
                 later(async move { Ok(observer.encoded_report().await) }, Reply::Report)
             }
             Request::GetWatermarks(request) => {
-                let marks = super::anti_entropy::watermarks::own(&replica, request.partitions);
+                let marks =
+                    super::repair::anti_entropy::watermarks::own(&replica, request.partitions);
                 Handled::Now(Ok(Reply::Watermarks(marks)))
             }
             Request::GetCensus(request) => {

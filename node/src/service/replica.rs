@@ -15,7 +15,8 @@
 //! |---|---|
 //! | [`partitions`] | what this node holds of each partition, and who may use it |
 //! | [`requests`] | answers for one replica |
-//! | `bulk` | how many bytes of one key such a request moves |
+//! | `policies` | the bucket policies in force |
+//! | `acks` | copies that are merged and not acked yet |
 //! | `minting` | clients' writes: each gets a new dot |
 //! | `stamps` | the timestamps of writes, and the highest one here |
 //! | `listing` | pages of listings |
@@ -36,9 +37,9 @@ use rand::RngCore;
 
 use self::collected::Collected;
 use self::partitions::Partitions;
+use self::policies::BucketPolicies;
 pub(in crate::service) use self::stamps::Stamping;
 use self::voting::Voting;
-use super::policies::BucketPolicies;
 use crate::config;
 use crate::domain::catalog::Catalog;
 use crate::domain::causality::{Actor, CausalContext, Dot, NodeId};
@@ -52,7 +53,7 @@ use crate::domain::refusal::Refusal;
 use crate::runtime::{rng, time};
 use crate::storage::{Engine, LocalCopy, ReserveError, Ticket};
 
-pub(super) mod bulk;
+pub(super) mod acks;
 mod collected;
 mod commit;
 mod contents;
@@ -63,6 +64,7 @@ mod listing;
 mod merging;
 mod minting;
 pub mod partitions;
+pub(crate) mod policies;
 mod replacing;
 pub mod requests;
 mod stamps;

@@ -14,7 +14,7 @@ use clap::Args;
 use super::BenchError;
 use crate::http::server::{Limits, Server};
 use crate::runtime::net::TcpListener;
-use crate::service::metrics::Metrics;
+use crate::service::base::metrics::Metrics;
 
 /// Run the bare server.
 #[derive(Args, Debug, Clone)]

@@ -16,7 +16,7 @@ use crate::domain::ring::{Home, NodeIndex};
 use crate::rpc::{Peer, local_time};
 use crate::runtime::mutant;
 use crate::runtime::time::{self, Instant};
-use crate::service::calls;
+use crate::service::cluster::calls;
 
 /// The longest wait for a pong, without the time on the link.
 const PONG_WITHIN: Duration = Duration::from_millis(100);

@@ -17,8 +17,8 @@ use crate::domain::key::Key;
 use crate::rpc::message::RequestHead;
 use crate::rpc::{CallError, NotSent, Peer, Retry, local_time};
 use crate::runtime::{task, time};
-use crate::service::replica::bulk::{LARGE_BYTES, PeerRequest};
-use crate::service::turns::Turns;
+use crate::service::base::turns::Turns;
+use crate::service::cluster::bulk::{LARGE_BYTES, PeerRequest};
 
 /// Calls are counted by so many groups of keys.
 const GROUPS: usize = 256;

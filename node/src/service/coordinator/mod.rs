@@ -31,30 +31,13 @@
 //!
 //! Sources: `DeCandia` et al., "Dynamo" (2007), sections 4.5 and 4.6.
 
-mod after;
-mod background;
-mod buckets;
-mod census;
-mod complete;
-mod confirm;
-mod copies;
-mod far;
+mod bulk;
 mod few;
-mod floor;
-mod forward;
-mod inspect;
-mod list;
-mod read;
-mod register;
-mod renew;
-mod replaced;
-mod restore;
-mod sending;
-mod stamping;
+pub mod hot_keys;
+mod kv;
+mod listing;
+pub(crate) mod registers;
 mod timeline;
-mod voters;
-mod watch;
-mod write;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -63,15 +46,18 @@ use std::time::Duration;
 use rand::RngCore;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use self::forward::RecentWrites;
+use self::hot_keys::HotKeys;
+use self::kv::forward;
+use self::kv::forward::RecentWrites;
+use self::listing::census;
+use self::registers::register;
 use self::timeline::SlowLog;
+use super::base::metrics::Metrics;
+use super::base::turns::Turns;
 use super::cluster::Cluster;
-use super::hot_keys::HotKeys;
-use super::metrics::Metrics;
+use super::cluster::bulk::PeerRequest;
 use super::replica::Replica;
-use super::replica::bulk::PeerRequest;
 use super::replica::requests::AnsweredHere;
-use super::turns::Turns;
 use crate::domain::event;
 use crate::domain::key::{Key, Token};
 use crate::domain::refusal::Refusal;
@@ -81,12 +67,12 @@ use crate::rpc::{CallError, NotSent, Retry, local_time};
 use crate::runtime::rng;
 use crate::runtime::time::{self, Instant};
 
-pub use after::After;
-pub(crate) use census::{Scope, Totals};
-pub(crate) use complete::Counted;
-pub use inspect::Copy;
-pub(crate) use list::{Registers, Scanned};
-pub use write::Wanted;
+pub use self::kv::after::After;
+pub use self::kv::inspect::Copy;
+pub use self::kv::write::Wanted;
+pub(crate) use self::listing::census::{Scope, Totals};
+pub(crate) use self::listing::complete::Counted;
+pub(crate) use self::listing::list::{Registers, Scanned};
 
 /// How long a coordinator waits.
 #[derive(Clone, Copy, Debug)]

@@ -28,8 +28,8 @@ use crate::rpc::message::RequestHead;
 use crate::rpc::message::catalog::{Survey, Surveyed};
 use crate::runtime::mutant;
 use crate::runtime::time::{self, Instant};
-use crate::service::calls::{self, Distance};
 use crate::service::cluster::View;
+use crate::service::cluster::calls::{self, Distance};
 
 /// Time for a node to take a ring and to look for keys.
 pub(crate) const SURVEY_WITHIN: Duration = Duration::from_secs(4);

@@ -24,7 +24,7 @@ use crate::rpc::message::catalog::AskVote;
 use crate::rpc::message::ring::{GetMoves, Moves};
 use crate::runtime::time::{self, Instant};
 use crate::runtime::{mutant, rng};
-use crate::service::calls;
+use crate::service::cluster::calls;
 
 /// Ballots that one commit tries.
 const BALLOTS_MAX: u32 = 8;

@@ -10,8 +10,8 @@ use super::{ANSWER_WITHIN, RingKeeper};
 use crate::domain::membership::Health;
 use crate::rpc::message::{GetReport, RequestHead};
 use crate::runtime::{fs, mutant, time};
-use crate::service::calls;
-use crate::service::hints::KeptHints;
+use crate::service::cluster::calls;
+use crate::service::repair::hints::KeptHints;
 
 /// A disk that hangs must not hold up the report.
 pub(crate) const SPACE_WITHIN: Duration = Duration::from_millis(200);

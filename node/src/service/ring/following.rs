@@ -18,7 +18,7 @@ use crate::rpc::message::RequestHead;
 use crate::rpc::message::catalog::{GetRing, LatestRing};
 use crate::rpc::{CallError, Peer};
 use crate::runtime::time;
-use crate::service::calls::{self, Distance};
+use crate::service::cluster::calls::{self, Distance};
 
 /// Pause after a ring could not be got or kept.
 const RETRY_AFTER: Duration = Duration::from_millis(200);

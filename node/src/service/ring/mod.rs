@@ -19,6 +19,9 @@
 //! | [`commit`] | plans and commits changes, and closes the ring when all has moved |
 //! | `objection` | why a change is refused, with a code for scripts |
 //! | `buckets` | gives a bucket its policy, which is decided with the ring |
+//! | `policy_worker` | asks for the policies of the config, and ends orphaned creations |
+//! | [`founding`] | finds the ring with which a node starts |
+//! | `recovery` | acts on the evidence that the data directory is old |
 //! | [`transfer`] | the worker that moves replicas |
 //! | `fencing` | the part of it that waits until all nodes know of a removal |
 //! | `removing` | the part of it that removes the data of those that went |
@@ -34,9 +37,12 @@ pub(crate) mod condition;
 mod fencing;
 pub(super) mod following;
 mod forks;
+pub mod founding;
 mod may_stop;
 pub(crate) mod objection;
 pub(super) mod outdated;
+pub(crate) mod policy_worker;
+pub(crate) mod recovery;
 mod removing;
 pub mod transfer;
 mod unwanted;
@@ -51,10 +57,10 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 
 use self::outdated::Outdated;
-use super::anti_entropy::AntiEntropy;
 use super::cluster::{Cluster, View};
-use super::generation::Generation;
 use super::gossip::Gossip;
+use super::gossip::generation::Generation;
+use super::repair::anti_entropy::AntiEntropy;
 use super::replica::Replica;
 use crate::domain::catalog::Catalog;
 use crate::domain::event;

@@ -1,7 +1,8 @@
 //! Compares the replicas that the data directory claims with the ring.
 //!
 //! An old directory may claim replicas that have moved since. A ring that shows this is
-//! [evidence](crate::service::recovery). [`ReplicaState::reviewed`] says what the node then holds.
+//! [evidence](crate::service::ring::recovery). [`ReplicaState::reviewed`] says what the node then
+//! holds.
 
 use std::collections::BTreeMap;
 use std::io;

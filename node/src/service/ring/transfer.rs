@@ -9,8 +9,8 @@
 //! ```
 //!
 //! [`domain::ring::handover`](crate::domain::ring::handover) has the rules. Copying is an exchange
-//! of [anti-entropy](crate::service::anti_entropy), at the pace that the governor allows. So it
-//! goes on where it was after a restart, and costs nothing where both sides are equal.
+//! of [anti-entropy](crate::service::repair::anti_entropy), at the pace that the governor allows.
+//! So it goes on where it was after a restart, and costs nothing where both sides are equal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,9 +32,9 @@ use crate::rpc::message::register::GetStanding;
 use crate::rpc::message::ring::{PARTITIONS_MAX, TakeOver, Taken, TakenBy, Want, WasTaken};
 use crate::runtime::time::Instant;
 use crate::runtime::{rng, time};
-use crate::service::calls;
-use crate::service::governor::Governor;
-use crate::service::worker::{Progress, Status, Tasks, Worker, listed};
+use crate::service::base::governor::Governor;
+use crate::service::base::worker::{Progress, Status, Tasks, Worker, listed};
+use crate::service::cluster::calls;
 
 /// Time between two looks while something moves.
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(50);

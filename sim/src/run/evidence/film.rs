@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use starling::http::overview::shown;
 use starling::node::Node;
-use starling::service::overview::{Look, Report};
+use starling::service::status::overview::{Look, Report};
 
 use crate::run::budget;
 

@@ -114,7 +114,7 @@ pub struct Partitions {
 struct Partition {
     holding: Holding,
     /// The holder of this replica collects the partition's
-    /// [tombstones](crate::service::tombstones).
+    /// [tombstones](crate::service::repair::tombstones).
     driver: ReplicaId,
     tree: PartitionTree,
     /// When writes were last asked to wait.

@@ -2,9 +2,9 @@
 //! write changes the tree of its partition, and scans build trees.
 //!
 //! Trees are in memory only. After a start they are built one partition after the other, while
-//! requests are served, and as fast as the [governor](crate::service::governor) allows: 200 MB take
-//! some 6 s when no client waits. A partition without a tree is not compared yet. An empty folder
-//! needs no scan.
+//! requests are served, and as fast as the [governor](crate::service::base::governor) allows: 200
+//! MB take some 6 s when no client waits. A partition without a tree is not compared yet. An empty
+//! folder needs no scan.
 //!
 //! Trees on disk would save little: after a crash a scan would have to prove that they match the
 //! data. A start that reads everything also finds damaged files early.

@@ -1,0 +1,4 @@
+//! Writes of restores and imports.
+
+pub(super) mod floor;
+pub(super) mod restore;

@@ -1,0 +1,4 @@
+//! What a node tells operators about the cluster and its data. Nothing here changes either.
+
+pub mod conflicts;
+pub mod overview;
