@@ -209,6 +209,20 @@ const HARNESS_LAYERS: &[&str] = &[
 /// The same within its module `sim`.
 const SIM_LAYERS: &[&str] = &["describe", "draw", "run", "explain", "mod"];
 
+/// The same for the services of the node.
+const SERVICE_LAYERS: &[&str] = &[
+    "base",
+    "cluster",
+    "replica",
+    "gossip",
+    "repair",
+    "coordinator",
+    "ring",
+    "status",
+    "peer_service",
+    "mod",
+];
+
 /// The names that follow `prefix` in `code`, also those in a group.
 fn names_after<'a>(code: &'a str, prefix: &str) -> Vec<&'a str> {
     let mut names = Vec::new();
@@ -251,11 +265,12 @@ fn an_upward_import_is_found_in_each_form() {
 }
 
 #[test]
-fn imports_of_the_harness_only_go_down() {
+fn imports_of_the_harness_and_the_services_only_go_down() {
     let mut problems = Vec::new();
     for (folder, prefix, layers) in [
         ("sim/harness/src/", "crate::", HARNESS_LAYERS),
         ("sim/harness/src/sim/", "crate::sim::", SIM_LAYERS),
+        ("node/src/service/", "crate::service::", SERVICE_LAYERS),
     ] {
         for (path, text) in sources(&root().join(folder)) {
             if !path.ends_with("tests.rs") {
