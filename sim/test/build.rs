@@ -12,8 +12,16 @@ use crc32fast::Hasher;
 
 /// The directories of our crates that this program is made of. A test of `cargo verify` compares
 /// them with `cargo tree`.
-const CRATES: [&str; 7] =
-    ["node/events", "sim/guest", "sim/harness", "sim/image", "sim/macros", "sim/test", "sim/world"];
+const CRATES: [&str; 8] = [
+    "node/events",
+    "node/text",
+    "sim/guest",
+    "sim/harness",
+    "sim/image",
+    "sim/macros",
+    "sim/test",
+    "sim/world",
+];
 
 fn main() -> io::Result<()> {
     let sources = sources();
