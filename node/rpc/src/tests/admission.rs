@@ -32,7 +32,7 @@ fn unknown_callers_are_refused_with_a_reason() {
         it knows no member of this name: add it to its configuration
         its conflict rules differ: set `limits.vector_*` alike
         "#);
-        assert!(n2.server.counters().refused >= 4);
+        until("counted", || n2.server.counters().refused >= 4).await;
         assert_eq!(n2.server.counters().accepted, 0);
     });
 }
