@@ -7,12 +7,14 @@
 //!
 //! Sources: DeCandia et al., "Dynamo" (2007), section 4.5; Riak's get and put cores.
 
+mod attempt;
 mod datacenters;
 mod setting;
 mod tally;
 
 use std::fmt;
 
+pub use self::attempt::{AfterAttempt, RingDrift, WriteAttempt};
 pub use self::tally::{ReadAnswer, ReadTally, TallyState, WriteTally};
 
 /// Consistency level: which replicas must answer, and how many of them. The ring

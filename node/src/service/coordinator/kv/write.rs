@@ -45,11 +45,14 @@ use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
 use crate::domain::policy::Policy;
-use crate::domain::quorum::{Level, Need, Slots, TallyState, WriteTally};
+use crate::domain::quorum::{
+    AfterAttempt, Level, Need, RingDrift, Slots, TallyState, WriteAttempt, WriteTally,
+};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{DatacenterId, Home, NodeIndex, ReplicaId, Ring};
 use crate::rpc::message::{Forwarded, RequestHead, WriteReply};
 use crate::runtime::{mutant, time};
+use crate::service::cluster::View;
 use crate::service::coordinator::Coordinator;
 use crate::service::coordinator::timeline::{Answer, Timeline};
 use crate::service::repair::hints;
@@ -258,97 +261,160 @@ impl Coordinator {
         if let Some(forwarded) = forwarded {
             self.note_forwarded(forwarded);
         }
-        let siblings = object.siblings().len() as u32;
         let policy = self.replica.policies().of(key.bucket());
-        let newest_ms = match policy.merge_rule() {
-            Policy::Siblings => 0,
-            Policy::LastWrite => object.newest_ms(),
-        };
         self.note_siblings(key, object.siblings().len());
+
+        // Collect acks under the present ring.
         let view = self.cluster.view();
+        let attempt = Attempt { view: &view, head, key, wanted };
+        let served = own.replica();
+        let sender =
+            Copies::new(self.clone(), head, key.clone(), object.clone(), forwarded, wanted.sloppy);
+        let acks = self.collect_acks(&attempt, sender, own, times).await;
+        let required = acks.tally.required();
+        let received = acks.tally.received();
+        let hinted = acks.tally.hinted();
+
+        if !policy.fits(&object) || self.replica.policies().confirm(key.bucket(), policy).is_err() {
+            // The object was made before this node knew the bucket's policy.
+            return Err(self.unmet(head.deadline, required, 0, 0));
+        }
+        let after = attempt.ended(&acks, self.cluster.view().ring()).decide();
+        match after {
+            AfterAttempt::Retry { sloppy } => {
+                let own = self.own_copy_again(key, served);
+                let again = Written { object, context, own, forwarded: None };
+                Box::pin(self.replicate(head, key, again, Wanted { sloppy, ..wanted }, times)).await
+            }
+            AfterAttempt::Fail => {
+                let useful = useful_acks(&attempt.needs(view.ring()), required, received);
+                Err(self.unmet(head.deadline, required, useful, hinted.min(useful)))
+            }
+            AfterAttempt::Ack => Ok(WriteReply {
+                context,
+                newest_ms: match policy.merge_rule() {
+                    Policy::Siblings => 0,
+                    Policy::LastWrite => object.newest_ms(),
+                },
+                siblings: object.siblings().len() as u32,
+                required,
+                received: received.len(),
+                hinted,
+                datacenters: far::counted(view.ring(), received),
+            }),
+        }
+    }
+
+    /// Sends the copies, and waits until there are enough acks, or until they cannot come.
+    async fn collect_acks(
+        &self,
+        attempt: &Attempt<'_>,
+        sender: Arc<Copies>,
+        own: OwnCopy,
+        times: &mut Timeline,
+    ) -> Acks {
+        let &Attempt { view, head, key, wanted } = attempt;
         let ring = view.ring();
-        let datacenter = wanted.datacenter.or(view.datacenter());
-        let needs_of = |ring: &Ring| ring.record().write_needs(wanted.level, datacenter);
-        let needs = needs_of(ring);
+        let needs = attempt.needs(ring);
         let served = own.replica();
         let homes = view.homes(view.partition_of(key));
 
+        // Send to the other home replicas: one by one here, and once to each other datacenter.
         let slot = |replica| ring.slot(replica);
         for home in homes.iter().filter(|home| Some(home.replica) != served) {
             times.ask(slot(home.replica), home.node);
         }
         let is_near = |home: &&Home| ring.datacenter_of(home.replica) == view.datacenter();
         let others = homes.iter().filter(|home| Some(home.replica) != served).filter(is_near);
-        let sender =
-            Copies::new(self.clone(), head, key.clone(), object.clone(), forwarded, wanted.sloppy);
-        sender.expect_acks(&view, &needs);
+        sender.expect_acks(view, &needs);
         let near = sender.begin(others.map(|home| (slot(home.replica), *home)));
-        let far = sender.begin_far(&view, &needs);
+        let far = sender.begin_far(view, &needs);
         let mut pending = Pending { sender, near, far };
         let Pending { near, far, .. } = &mut pending;
 
+        // Count their acks, and that of this node's own copy.
         let mut acks = Acks::new(needs, homes.len(), wanted.sloppy);
         let me = view.me().unwrap_or(NOWHERE);
         let own = pin!(own_copy(me, key, own));
         let own = (served.and_then(slot), own);
-        let is_resized = |now: &Ring| now.record().resized != ring.record().resized;
-        let is_outdated = |now: &Ring| {
-            now.number() != ring.number() && (is_resized(now) || needs_of(now) != needs_of(ring))
-        };
         let crosses_wan = !far.is_empty();
         let stop = async {
             tokio::select! {
                 biased;
                 () = time::sleep_until(head.deadline) => {}
                 // Acks that will not count are not worth a round trip over the WAN.
-                () = self.await_ring(is_outdated), if crosses_wan => {}
+                () = self.await_ring(|now| attempt.is_outdated_by(now)), if crosses_wan => {}
             }
         };
-        let is_met = acks.gather(ring, pin!(stop), own, near, far, times).await;
+        acks.is_met = acks.gather(ring, pin!(stop), own, near, far, times).await;
         pending.finish(head.deadline).await;
+        acks
+    }
 
-        let Acks { tally, nodes, has_duplicate, .. } = acks;
-        let (required, received, hinted) = (tally.required(), tally.received(), tally.hinted());
-        if !policy.fits(&object) || self.replica.policies().confirm(key.bucket(), policy).is_err() {
-            // The object was made before this node knew the bucket's policy.
-            return Err(self.unmet(head.deadline, required, 0, 0));
+    /// This node's part in a further attempt: it acks again if it still holds the replica `served`.
+    fn own_copy_again(&self, key: &Key, served: Option<ReplicaId>) -> OwnCopy {
+        match served {
+            Some(replica) if self.replica.partitions().held(key.token()) == served => {
+                OwnCopy::Home(replica, self.replica.engine().barrier())
+            }
+            Some(_) | None => OwnCopy::Nothing,
         }
-        let now = self.cluster.view();
-        // A replica has moved to a node that acked a hint, which ended the wait for a slow home
-        // replica. A strict attempt waits for that one, and is the last.
-        let needs_homes = !is_met
-            && has_duplicate
-            && wanted.sloppy
-            && !(ring.record().is_closed() && now.ring().number() == ring.number())
-            && time::now() < head.deadline
-            && !mutant("fallback-turned-home-fails-a-write");
-        if is_resized(now.ring()) || (!is_met && is_outdated(now.ring())) || needs_homes {
-            let wanted = Wanted { sloppy: wanted.sloppy && !needs_homes, ..wanted };
-            // Nodes may have acked it under the next step of a change of N, which needs other acks.
-            // Or replicas that had to ack are gone. Those that have it ack again.
-            let own = match served.filter(|_| self.replica.partitions().held(key.token()) == served)
-            {
-                Some(replica) => OwnCopy::Home(replica, self.replica.engine().barrier()),
-                None => OwnCopy::Nothing,
-            };
-            let again = Written { object, context, own, forwarded: None };
-            return Box::pin(self.replicate(head, key, again, wanted, times)).await;
+    }
+}
+
+/// One attempt to collect the acks of a write, under the ring of `view`.
+struct Attempt<'a> {
+    view: &'a View,
+    head: RequestHead,
+    key: &'a Key,
+    wanted: Wanted,
+}
+
+impl Attempt<'_> {
+    /// The acks that the write needs under `ring`.
+    fn needs(&self, ring: &Ring) -> Vec<Need> {
+        let datacenter = self.wanted.datacenter.or(self.view.datacenter());
+        ring.record().write_needs(self.wanted.level, datacenter)
+    }
+
+    fn drift(&self, now: &Ring) -> RingDrift {
+        let ring = self.view.ring();
+        let is_same = now.number() == ring.number();
+        if now.record().resized != ring.record().resized {
+            RingDrift::Resized
+        } else if !is_same && self.needs(now) != self.needs(ring) {
+            RingDrift::OtherNeeds
+        } else if is_same && ring.record().is_closed() {
+            RingDrift::Still
+        } else {
+            RingDrift::Moving
         }
-        // A removed node did not know yet that others hold its replicas.
-        let mut gone = now.ring().record().removed_after(view.ring().number());
-        if !is_met || gone.any(|node| nodes.contains(&node)) {
-            let useful = useful_acks(&needs_of(ring), required, received);
-            return Err(self.unmet(head.deadline, required, useful, hinted.min(useful)));
+    }
+
+    /// True if the ring `now` asks for other acks.
+    fn is_outdated_by(&self, now: &Ring) -> bool {
+        now.number() != self.view.ring().number() && self.drift(now) != RingDrift::Moving
+    }
+
+    /// The facts from which the next step follows, if the attempt ends under the ring `now`.
+    fn ended(&self, acks: &Acks, now: &Ring) -> WriteAttempt {
+        let mut removed = now.record().removed_after(self.view.ring().number());
+        WriteAttempt {
+            is_met: acks.is_met,
+            is_sloppy: self.wanted.sloppy,
+            has_duplicate: acks.has_duplicate,
+            has_removed_node: removed.any(|node| acks.nodes.contains(&node)),
+            has_time: time::now() < self.head.deadline,
+            ring: self.drift(now),
         }
-        let datacenters = far::counted(ring, received);
-        let received = received.len();
-        Ok(WriteReply { context, newest_ms, siblings, required, received, hinted, datacenters })
     }
 }
 
 /// The acks of one write.
 struct Acks {
     tally: WriteTally,
+    /// True if they were enough when the wait ended.
+    is_met: bool,
     /// The nodes that acked. Each counts once.
     nodes: Vec<NodeIndex>,
     /// The replicas whose outcome is counted. Several remote replies may name one, and so may the
@@ -365,6 +431,7 @@ impl Acks {
         let tally = WriteTally::new(needs, (0..homes).collect());
         Self {
             tally,
+            is_met: false,
             nodes: Vec::with_capacity(homes),
             settled: Slots::default(),
             has_duplicate: false,
