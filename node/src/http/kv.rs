@@ -49,7 +49,7 @@ use crate::domain::refusal::Refusal;
 use crate::domain::register::command::{Action, Condition};
 use crate::rpc::message::{RequestHead, WriteReply};
 use crate::runtime::{mutant, time};
-use crate::service::coordinator::{After, Wanted};
+use crate::service::coordinator::{After, Basis, Wanted};
 use crate::service::replica::{Intent, pair_bytes};
 
 const PREFIX: &str = "/v1/kv/";
@@ -448,13 +448,11 @@ async fn read_context(
     key: &Key,
     sloppy: bool,
 ) -> Result<Seen, Problem> {
-    let wanted = wanted_before_write(app, sloppy);
-    let read = app.coordinator.read_to_replace(head, key, wanted).await;
-    let object = in_time_to_write(app, head, key, wanted, read)?;
+    let object = read_before_write(app, head, key, sloppy, Basis::AllValues).await?;
     Ok(object.map_or_else(Seen::default, |object| Seen::of(app, key, &object)))
 }
 
-/// Reads what a renewal depends on. The result covers `after`.
+/// Reads what a write depends on.
 ///
 /// # Errors
 /// 503, 504: nothing was written.
@@ -463,48 +461,11 @@ async fn read_before_write(
     head: RequestHead,
     key: &Key,
     sloppy: bool,
-    after: Option<&After>,
+    basis: Basis<'_>,
 ) -> Result<Option<Arc<Object>>, Problem> {
-    let wanted = wanted_before_write(app, sloppy);
-    let read = match after {
-        None => app.coordinator.read(head, key, wanted).await,
-        Some(after) => Box::pin(app.coordinator.read_after(head, key, wanted, after)).await,
-    };
-    in_time_to_write(app, head, key, wanted, read)
-}
-
-/// Who must answer the read before a write: a quorum, or more if `replication.r` says so.
-fn wanted_before_write(app: &App, sloppy: bool) -> Wanted {
-    let levels = [Level::Quorum, app.config.replication.r];
-    let level = levels.into_iter().max_by_key(|level| replies_for(app, *level));
-    let level = level.unwrap_or(Level::Quorum);
-    let level = if mutant("replace-all-reads-one-copy") { Level::One } else { level };
-    Wanted { level, sloppy, datacenter: None }
-}
-
-fn replies_for(app: &App, level: Level) -> u8 {
-    let replicas = app.coordinator.cluster().view().copies();
-    level.of(replicas).unwrap_or(replicas)
-}
-
-/// The object of the `read` before a write, if there is time left to write.
-///
-/// # Errors
-/// 503, 504: nothing was written.
-fn in_time_to_write(
-    app: &App,
-    head: RequestHead,
-    key: &Key,
-    wanted: Wanted,
-    read: Result<Option<Arc<Object>>, Refusal>,
-) -> Result<Option<Arc<Object>>, Problem> {
-    let object = read.map_err(|error| Problem::nothing_written(&error, key))?;
-    if time::now() >= head.deadline {
-        let required = replies_for(app, wanted.level);
-        let late = Refusal::DeadlineExceeded { required, received: required, hinted: 0 };
-        return Err(Problem::nothing_written(&late, key));
-    }
-    Ok(object)
+    let usual = Wanted { level: app.config.replication.r, sloppy, datacenter: None };
+    let read = app.coordinator.read_before_write(head, key, basis, usual).await;
+    read.map_err(|error| Problem::nothing_written(&error, key))
 }
 
 /// Reads what a write with `method` replaces.

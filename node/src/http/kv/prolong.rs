@@ -17,7 +17,7 @@ use super::super::problem::Problem;
 use super::super::query::Operation;
 use super::super::upload::Upload;
 use super::{
-    Answer, Change, Expiry, Replaces, Seen, head, parameters, read_before_write, replaces,
+    Answer, Basis, Change, Expiry, Replaces, Seen, head, parameters, read_before_write, replaces,
 };
 use super::{acked, refused, register, token_of, unsupported, write};
 use crate::domain::causality::CausalContext;
@@ -122,13 +122,14 @@ async fn read_current(
     seen: Option<&CausalContext>,
     sloppy: bool,
 ) -> Result<Arc<Object>, Problem> {
-    let object = read_before_write(app, head, key, sloppy, None).await?.unwrap_or_default();
+    let object =
+        read_before_write(app, head, key, sloppy, Basis::Present).await?.unwrap_or_default();
     let is_ahead = |seen: &&CausalContext| {
         !object.context().covers(seen) && object.siblings().iter().any(|s| seen.contains(s.dot))
     };
     let Some(seen) = seen.filter(is_ahead) else { return Ok(object) };
     let after = After { seen: seen.clone(), news: Some(object) };
-    Ok(read_before_write(app, head, key, sloppy, Some(&after)).await?.unwrap_or_default())
+    Ok(read_before_write(app, head, key, sloppy, Basis::After(&after)).await?.unwrap_or_default())
 }
 
 fn not_prolonged(why: NoSuchValue, key: &Key, token: String) -> Problem {

@@ -68,6 +68,7 @@ use crate::runtime::rng;
 use crate::runtime::time::{self, Instant};
 
 pub use self::kv::after::After;
+pub(crate) use self::kv::before_write::Basis;
 pub use self::kv::inspect::Copy;
 pub use self::kv::write::Wanted;
 pub(crate) use self::listing::census::{Scope, Totals};

@@ -2,6 +2,7 @@
 
 pub(super) mod after;
 pub(super) mod background;
+pub(super) mod before_write;
 pub(super) mod confirm;
 pub(super) mod copies;
 pub(super) mod far;

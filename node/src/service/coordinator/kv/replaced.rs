@@ -34,7 +34,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// [`Refusal::QuorumUnmet`] and [`Refusal::DeadlineExceeded`].
-    pub(crate) async fn read_to_replace(
+    pub(super) async fn read_to_replace(
         &self,
         head: RequestHead,
         key: &Key,
