@@ -200,14 +200,14 @@ const HARNESS_LAYERS: &[&str] = &[
     "runner",
     "corpus",
     "shrink causality explore mutants",
-    "cli sim",
+    "cli system",
     "linearizability models",
     "testing",
     "lib",
 ];
 
-/// The same within its module `sim`.
-const SIM_LAYERS: &[&str] = &["describe", "draw", "run", "explain", "mod"];
+/// The same within its module `system`.
+const SYSTEM_LAYERS: &[&str] = &["describe", "draw", "run", "explain", "mod"];
 
 /// The same for the services of the node.
 const SERVICE_LAYERS: &[&str] = &[
@@ -269,7 +269,7 @@ fn imports_of_the_harness_and_the_services_only_go_down() {
     let mut problems = Vec::new();
     for (folder, prefix, layers) in [
         ("sim/harness/src/", "crate::", HARNESS_LAYERS),
-        ("sim/harness/src/sim/", "crate::sim::", SIM_LAYERS),
+        ("sim/harness/src/system/", "crate::system::", SYSTEM_LAYERS),
         ("node/src/service/", "crate::service::", SERVICE_LAYERS),
     ] {
         for (path, text) in sources(&root().join(folder)) {

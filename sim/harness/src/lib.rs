@@ -46,7 +46,7 @@
 //! | `runner` | runs the plans of a subject for a search |
 //! | `corpus` | the rules for regression plans and known failures |
 //! | [`shrink`], `causality`, `explore`, [`mutants`] | the searches |
-//! | [`cli`], `sim` | parses commands and prints results; [`Sim`], a ready-made subject |
+//! | [`cli`], `system` | parses commands and prints results; [`Sim`], a ready-made subject |
 //! | `linearizability`, `models` | operations and their checks, such as [`register`], [`queue`] |
 //! | [`testing`] | the commands as a `#[test]` |
 #![deny(unsafe_code)]
@@ -75,11 +75,11 @@ pub mod run;
 mod runner;
 mod secrets;
 pub mod shrink;
-#[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs use all of it"))]
-mod sim;
 pub mod subject;
 mod summary;
 pub mod sweep;
+#[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs use all of it"))]
+mod system;
 pub mod testing;
 mod text;
 pub mod twins;
@@ -88,15 +88,15 @@ pub use dice::Die as Rng;
 pub use linearizability::{Linearizable, Model, linearizable, register};
 pub use models::{counter, lock, log, queue, set, transactions};
 pub use plan::rows::Fault;
-pub use sim::describe::Sim;
-pub use sim::describe::check::{Call, Check, Checked, Outcome, Violation, invariant};
-pub use sim::describe::clients::{Client, Clients, client};
-pub use sim::describe::control::{Control, ScriptResult};
-pub use sim::describe::faults::Faults;
-pub use sim::describe::orders::{Injected, NamedFault, When};
-pub use sim::describe::role::{Count, Role, Server};
-pub use sim::draw::script::Script;
 pub use starling_macros::test;
+pub use system::describe::Sim;
+pub use system::describe::check::{Call, Check, Checked, Outcome, Violation, invariant};
+pub use system::describe::clients::{Client, Clients, client};
+pub use system::describe::control::{Control, ScriptResult};
+pub use system::describe::faults::Faults;
+pub use system::describe::orders::{Injected, NamedFault, When};
+pub use system::describe::role::{Count, Role, Server};
+pub use system::draw::script::Script;
 
 /// The real files that a run reads.
 #[doc(hidden)]
@@ -126,20 +126,22 @@ pub mod internal {
     #[cfg(madsim)]
     pub use crate::run::trial::{only_fault, pause_faults};
     pub use crate::secrets::{SECRET_BYTES_MIN, hide_values};
-    pub use crate::sim::describe::clients::explain;
-    pub use crate::sim::describe::control::{AnyScript, Command, with_causes};
-    pub use crate::sim::describe::job::Job;
-    pub use crate::sim::describe::recovery::{FIRST_PROBE, Latest, Recovery};
-    pub use crate::sim::describe::role::{FileSystem, Prepared};
-    pub use crate::sim::describe::role::{address_of, check_name};
-    pub use crate::sim::describe::stated::{Demand, Stated};
-    pub use crate::sim::draw::aims::aimed_faults;
-    #[cfg(madsim)]
-    pub use crate::sim::run::director::{End, ScriptTarget, execute, play};
-    #[cfg(madsim)]
-    pub use crate::sim::run::orchestrator::{is_disturbed, is_out_of_rotation, note_disturbance};
     pub use crate::summary::tolerated::KnownFailure;
     pub use crate::sweep::watch::tell_early;
+    pub use crate::system::describe::clients::explain;
+    pub use crate::system::describe::control::{AnyScript, Command, with_causes};
+    pub use crate::system::describe::job::Job;
+    pub use crate::system::describe::recovery::{FIRST_PROBE, Latest, Recovery};
+    pub use crate::system::describe::role::{FileSystem, Prepared};
+    pub use crate::system::describe::role::{address_of, check_name};
+    pub use crate::system::describe::stated::{Demand, Stated};
+    pub use crate::system::draw::aims::aimed_faults;
+    #[cfg(madsim)]
+    pub use crate::system::run::director::{End, ScriptTarget, execute, play};
+    #[cfg(madsim)]
+    pub use crate::system::run::orchestrator::{
+        is_disturbed, is_out_of_rotation, note_disturbance,
+    };
     #[cfg(madsim)]
     pub use crate::text::as_text;
 }

@@ -18,8 +18,8 @@ use serde_json::Value;
 
 use crate::cli::program::{ARGUMENTS, Program};
 use crate::cli::{self, USAGE};
-use crate::sim::describe::Sim;
 use crate::subject::Subject;
+use crate::system::describe::Sim;
 use crate::text::WRONG_BUILD;
 use crate::{output, sweep};
 

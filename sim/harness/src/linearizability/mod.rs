@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use crate::page::Interval;
-use crate::sim::describe::check::{Call, Check, Checked, Outcome, Violation};
+use crate::system::describe::check::{Call, Check, Checked, Outcome, Violation};
 
 use search::{Stuck, Verdict};
 

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use super::{History, Model};
-use crate::sim::describe::check::Outcome;
+use crate::system::describe::check::Outcome;
 
 /// The most operations that one search applies to a model: about a second. The problem is
 /// NP-complete, and a bound in steps gives each machine the same verdict.

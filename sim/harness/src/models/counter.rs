@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{SHOWN_MAX, violate};
 use crate::dice::Die as Rng;
-use crate::sim::describe::check::{Call, Check, Checked, Outcome};
+use crate::system::describe::check::{Call, Check, Checked, Outcome};
 
 /// An operation on the counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

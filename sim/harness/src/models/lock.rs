@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{unique, violate};
 use crate::dice::Die as Rng;
-use crate::sim::describe::check::{Call, Check, Checked, Outcome};
+use crate::system::describe::check::{Call, Check, Checked, Outcome};
 
 /// The pause before a release is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -64,7 +64,7 @@ impl Op {
             }
             // After the faults, only a response shows progress.
             (Self::Acquire { .. }, Outcome::Unknown)
-                if crate::sim::describe::clients::client().is_last =>
+                if crate::system::describe::clients::client().is_last =>
             {
                 return None;
             }

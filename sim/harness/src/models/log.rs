@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Insertions, SHOWN_MAX, unique, violate};
 use crate::dice::Die as Rng;
-use crate::sim::describe::check::{Call, Check, Checked, Outcome};
-use crate::sim::describe::clients::Clients;
+use crate::system::describe::check::{Call, Check, Checked, Outcome};
+use crate::system::describe::clients::Clients;
 
 /// An operation on the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -15,7 +15,7 @@ pub mod transactions;
 use std::collections::BTreeMap;
 
 use crate::dice::Die;
-use crate::sim::describe::check::{Call, Checked, Outcome, Violation};
+use crate::system::describe::check::{Call, Checked, Outcome, Violation};
 
 /// The most calls that are shown as the proof of a violation.
 const SHOWN_MAX: usize = 8;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Insertions, SHOWN_MAX, unique, violate};
 use crate::dice::Die as Rng;
-use crate::sim::describe::check::{Call, Check, Checked, Outcome};
+use crate::system::describe::check::{Call, Check, Checked, Outcome};
 
 /// An operation on the set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

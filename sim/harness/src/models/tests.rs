@@ -4,8 +4,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use crate::machine::ClientNo;
-use crate::sim::describe::check::Outcome::{self, Failed, Ok, Unknown};
-use crate::sim::describe::check::{Call, Check};
+use crate::system::describe::check::Outcome::{self, Failed, Ok, Unknown};
+use crate::system::describe::check::{Call, Check};
 
 /// The violation in calls with these times, or the numbers of checked and exempt cases.
 fn verdict<Op, R>(

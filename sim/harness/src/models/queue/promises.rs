@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{Op, Response};
 use crate::models::{Insertions, violate};
-use crate::sim::describe::check::{Call, Checked, Outcome};
+use crate::system::describe::check::{Call, Checked, Outcome};
 
 /// A dequeue that has got a message, and the ack that its client has then sent, by their places.
 struct Delivery {

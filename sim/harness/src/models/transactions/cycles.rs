@@ -2,7 +2,7 @@
 
 use super::graph::Graph;
 use super::{History, Isolation};
-use crate::sim::describe::check::{Outcome, Violation};
+use crate::system::describe::check::{Outcome, Violation};
 
 /// The most transactions of a cycle that are shown.
 const SHOWN_MAX: usize = 14;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::cycles::{Dependencies, Reason};
 use super::{History, Isolation, Op, Response, Step};
-use crate::sim::describe::check::{Outcome, Violation};
+use crate::system::describe::check::{Outcome, Violation};
 
 /// All that the history has of one key. Transactions are places in the history.
 #[derive(Default)]

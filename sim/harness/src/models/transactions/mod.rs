@@ -27,9 +27,9 @@ use serde::{Deserialize, Serialize};
 
 use super::unique;
 use crate::dice::Die as Rng;
-use crate::sim::describe::check::{Call, Check, Checked, Outcome};
-use crate::sim::describe::clients::Clients;
-use crate::sim::describe::recovery::Latest;
+use crate::system::describe::check::{Call, Check, Checked, Outcome};
+use crate::system::describe::clients::Clients;
+use crate::system::describe::recovery::Latest;
 
 /// The keys that are in use at one time.
 const KEYS: u64 = 4;
