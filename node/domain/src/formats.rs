@@ -1,7 +1,8 @@
 //! Format levels: which encodings a node can read.
 //!
 //! Each process announces its level in gossip and in handshakes, as a part of its nonce. A node
-//! sends a newer format only to peers of that level, and refuses peers below [`FormatLevel::OLDEST`].
+//! sends a newer format only to peers of that level, and refuses peers below
+//! [`FormatLevel::OLDEST`].
 //!
 //! ```text
 //! marker (24 bits) | level (4 bits) | random (36 bits)

@@ -1,4 +1,4 @@
-//! The gauges that the invariant `bounds` judges: those of nodes, and the siblings that clients heard of.
+//! The gauges of the invariant `bounds`: those of nodes, and the siblings that clients heard of.
 //!
 //! | gauge | bound |
 //! |---|---|
