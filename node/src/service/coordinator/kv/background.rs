@@ -22,10 +22,10 @@ use crate::service::repair::hints;
 ///
 /// A request is dropped when its client closes the connection. The write is in the local log by
 /// then, so its copies must go on: otherwise replicas differ until anti-entropy runs.
-pub(in crate::service::coordinator) struct Pending {
+pub(super) struct Pending {
     pub(super) sender: Arc<Copies>,
     pub(super) near: Sending,
-    pub(in crate::service::coordinator) far: FarSending,
+    pub(super) far: FarSending,
 }
 
 impl Pending {

@@ -64,13 +64,13 @@ impl CopyOutcome {
 
 /// Sends one write to the other home replicas, and to fallbacks in place of those that are away.
 pub(super) struct Copies {
-    pub(in crate::service::coordinator) coordinator: Arc<Coordinator>,
-    pub(in crate::service::coordinator) head: RequestHead,
-    pub(in crate::service::coordinator) key: Key,
-    pub(in crate::service::coordinator) object: Arc<Object>,
-    pub(in crate::service::coordinator) forwarded: Option<Forwarded>,
+    pub(super) coordinator: Arc<Coordinator>,
+    pub(super) head: RequestHead,
+    pub(super) key: Key,
+    pub(super) object: Arc<Object>,
+    pub(super) forwarded: Option<Forwarded>,
     /// True if acks of fallbacks count.
-    pub(in crate::service::coordinator) sloppy: bool,
+    pub(super) sloppy: bool,
     /// The fallbacks that were asked so far.
     asked: Mutex<Vec<Standin>>,
     /// True if the write needs an ack for every home replica, and fallbacks can give one.
@@ -95,7 +95,7 @@ struct Standin {
 impl Copies {
     /// Sends last for [`copies`](crate::service::coordinator::Timeouts::copies) at least, whatever
     /// the client's deadline.
-    pub(in crate::service::coordinator) fn new(
+    pub(super) fn new(
         coordinator: Arc<Coordinator>,
         head: RequestHead,
         key: Key,
@@ -142,7 +142,7 @@ impl Copies {
     }
 
     /// Asks the node that holds `home` to store the copy. `None`: that takes more than one call.
-    pub(in crate::service::coordinator) fn ask(&self, home: Home) -> Option<Asked> {
+    pub(super) fn ask(&self, home: Home) -> Option<Asked> {
         let view = self.coordinator.cluster.view();
         let peer =
             view.peer(home.node).filter(|peer| peer.is_usable() && view.is_live(home.node))?;
@@ -158,7 +158,7 @@ impl Copies {
     }
 
     /// Sends the copy of the home replica `home`. `asked`: its node was asked and is slow.
-    pub(in crate::service::coordinator) async fn send(
+    pub(super) async fn send(
         self: Arc<Self>,
         home: ReplicaId,
         asked: Option<Asked>,

@@ -44,19 +44,19 @@ pub(super) struct FarSending {
 
 /// The replicas of one datacenter that have a write.
 pub(super) struct FarReply {
-    pub(in crate::service::coordinator) datacenter: DatacenterId,
+    pub(super) datacenter: DatacenterId,
     pub(super) stored: Vec<Stored>,
     /// False for a hedged request: the other replicas may still ack.
     pub(super) is_final: bool,
 }
 
 impl FarSending {
-    pub(in crate::service::coordinator) fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.requests.is_empty()
     }
 
     /// The datacenters whose copies have not ended.
-    pub(in crate::service::coordinator) fn pending(&self) -> impl Iterator<Item = DatacenterId> {
+    pub(super) fn pending(&self) -> impl Iterator<Item = DatacenterId> {
         self.pending.iter().copied()
     }
 
@@ -66,7 +66,7 @@ impl FarSending {
     }
 
     /// Waits for the next reply. `None`: all copies have ended.
-    pub(in crate::service::coordinator) async fn next(&mut self) -> Option<FarReply> {
+    pub(super) async fn next(&mut self) -> Option<FarReply> {
         let reply = tokio::select! {
             biased;
             reply = self.requests.next() => reply?,
@@ -326,7 +326,7 @@ impl Copies {
 
 /// What `stored` says of each replica of `datacenter`, by slot. Home replicas come first: a node
 /// that has a copy and a hint counts for its copy.
-pub(in crate::service::coordinator) fn outcomes(
+pub(super) fn outcomes(
     ring: &Ring,
     datacenter: DatacenterId,
     stored: &[Stored],
@@ -347,7 +347,7 @@ pub(in crate::service::coordinator) fn outcomes(
 
 /// Names the datacenters of the replicas that acked, if they are in several, and counts the acks of
 /// each.
-pub(in crate::service::coordinator) fn counted(ring: &Ring, acked: Slots) -> Vec<(String, u8)> {
+pub(super) fn counted(ring: &Ring, acked: Slots) -> Vec<(String, u8)> {
     let record = ring.record();
     if record.datacenters.len() < 2 {
         return Vec::new();

@@ -1,17 +1,17 @@
 //! Reads and writes of one key, by quorums.
 
 pub(super) mod after;
-pub(super) mod background;
+mod background;
 pub(super) mod before_write;
-pub(super) mod confirm;
-pub(super) mod copies;
-pub(super) mod far;
+mod confirm;
+mod copies;
+mod far;
 pub(super) mod forward;
 pub(super) mod inspect;
 pub(super) mod read;
-pub(super) mod renew;
-pub(super) mod replaced;
-pub(super) mod sending;
-pub(super) mod stamping;
-pub(super) mod watch;
+mod renew;
+mod replaced;
+mod sending;
+mod stamping;
+mod watch;
 pub(super) mod write;

@@ -28,7 +28,7 @@ use crate::service::coordinator::few::Few;
 pub(super) type Rare<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// The first request for a copy, and the node that was asked.
-pub(in crate::service::coordinator) type Asked = (NodeIndex, PendingReply<Replicate>);
+pub(super) type Asked = (NodeIndex, PendingReply<Replicate>);
 
 /// The copies of one write that are on their way.
 #[derive(Default)]
@@ -51,7 +51,7 @@ struct OneCopy {
 
 impl Copies {
     /// Begins to send the copies of `homes`. Each has its slot with it.
-    pub(in crate::service::coordinator) fn begin(
+    pub(super) fn begin(
         self: &Arc<Self>,
         homes: impl Iterator<Item = (Option<usize>, Home)>,
     ) -> Sending {
@@ -81,19 +81,17 @@ impl Copies {
 }
 
 impl Sending {
-    pub(in crate::service::coordinator) fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.copies.is_empty()
     }
 
     /// The replicas whose copies have not ended.
-    pub(in crate::service::coordinator) fn pending(&self) -> impl Iterator<Item = ReplicaId> {
+    pub(super) fn pending(&self) -> impl Iterator<Item = ReplicaId> {
         self.copies.iter().map(|copy| copy.home)
     }
 
     /// Waits for the next copy that ends. `None`: all have ended.
-    pub(in crate::service::coordinator) async fn next(
-        &mut self,
-    ) -> Option<(Option<usize>, CopyOutcome)> {
+    pub(super) async fn next(&mut self) -> Option<(Option<usize>, CopyOutcome)> {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
