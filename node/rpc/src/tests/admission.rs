@@ -23,6 +23,10 @@ fn unknown_callers_are_refused_with_a_reason() {
             let peer = peers.get(to).unwrap();
             until("refused", || peer.status().last_error.is_some()).await;
             assert!(!peer.is_usable());
+            // Other pruning rules are found by the caller, in the welcome.
+            if policies == 0 {
+                assert_eq!(n2.server.counters().accepted, 0);
+            }
             let error = peer.status().last_error.unwrap();
             lines.push(error.rsplit("peer: ").next().unwrap().to_owned());
         }
@@ -32,8 +36,7 @@ fn unknown_callers_are_refused_with_a_reason() {
         it knows no member of this name: add it to its configuration
         its conflict rules differ: set `limits.vector_*` alike
         "#);
-        until("counted", || n2.server.counters().refused >= 4).await;
-        assert_eq!(n2.server.counters().accepted, 0);
+        until("counted", || n2.server.counters().refused >= 3).await;
     });
 }
 
