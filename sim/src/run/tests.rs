@@ -260,6 +260,8 @@ fn draw(seed: u64) -> ClusterPlan {
     let any_server = &StoreFault::NAMES
         [..=StoreFault::NAMES.iter().position(|name| *name == "clock_step").unwrap()];
     plan.faults.retain(|fault| any_server.contains(&fault.what.name()) && fault.aim.is_none());
+    // The map has no gossip for which healing could wait, so its nodes need time to start.
+    plan.length.total_ms = plan.length.faults_ms + 20_000;
     plan.settings.last_write.clear();
     plan.settings.tls = false;
     // The map refuses no pair for its size, and no context for its key.

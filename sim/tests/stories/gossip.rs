@@ -77,8 +77,8 @@ fn a_node_says_goodbye(story: &mut Story) {
     story.snapshot(|transcript| {
         insta::assert_snapshot!(transcript, @"
         stop n3
-          n1 heard that n3 has stopped
           n2 heard that n3 has stopped
+          n1 heard that n3 has stopped
 
         With goodbye-is-ignored, the story fails.
         ");

@@ -28,9 +28,9 @@ fn an_acked_write_survives_a_power_loss(story: &mut Story) {
         => acks: 3
         power off n
         restart n
-          n2 has read its log; records: 1
-          n1 has read its log; records: 1
           n3 has read its log; records: 1
+          n1 has read its log; records: 1
+          n2 has read its log; records: 1
 
         With ack-before-sync, the check durability/sync-before-ack fails.
         ");

@@ -388,8 +388,8 @@ mod tests {
     #[test]
     fn programs_read_the_groups() {
         let read: serde_json::Value = serde_json::from_str(&findings().json()).unwrap();
-        assert_eq!(read["groups"][1]["runs"].as_array().map(Vec::len), Some(2));
-        assert_eq!(read["groups"][1]["points"], json!([1, 6]));
+        assert_eq!(read["groups"][0]["runs"].as_array().map(Vec::len), Some(2));
+        assert_eq!(read["groups"][0]["points"], json!([1, 6]));
     }
 
     #[test]
