@@ -27,6 +27,7 @@
 //!
 //! Only `run` and what [`cli`] does with it need the simulated world (`cfg(madsim)`); the rest is
 //! compiled and tested in both.
+#![cfg_attr(not(madsim), allow(unused, unreachable_pub, reason = "only runs use all of it"))]
 
 use starling_harness::{dice, machine, output};
 
@@ -41,7 +42,6 @@ mod import;
 mod load;
 pub mod measure;
 pub mod mutants;
-#[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs use all of it"))]
 mod observed;
 mod oracle;
 #[cfg(any(madsim, test))]
