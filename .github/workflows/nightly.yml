@@ -11,7 +11,7 @@ permissions: {}
 jobs:
   verify-all:
     runs-on: ubuntu-24.04
-    container: rust:1.95-trixie # zizmor: ignore[unpinned-images]
+    container: rust:1.100-trixie # zizmor: ignore[unpinned-images]
     timeout-minutes: 90
     permissions:
       contents: read
@@ -20,6 +20,10 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/cache # zizmor: ignore[self-repository]
+      - uses: actions/setup-node@v6 # zizmor: ignore[unpinned-uses]
+        with:
+          node-version: 26
+          package-manager-cache: false
       - run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
@@ -87,7 +91,7 @@ jobs:
   servers:
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm # zizmor: ignore[unpinned-images]
+      image: rust:1.100-bookworm # zizmor: ignore[unpinned-images]
       # The tests of CPython and Go on the real kernel get a network namespace of their own.
       options: --cap-add SYS_ADMIN
     timeout-minutes: 90
@@ -117,7 +121,7 @@ jobs:
   emulated:
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm # zizmor: ignore[unpinned-images]
+      image: rust:1.100-bookworm # zizmor: ignore[unpinned-images]
       # mmdebstrap makes the images.
       options: --cap-add SYS_ADMIN
     timeout-minutes: 60
@@ -144,7 +148,7 @@ jobs:
   bugs:
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm # zizmor: ignore[unpinned-images]
+      image: rust:1.100-bookworm # zizmor: ignore[unpinned-images]
     timeout-minutes: 90
     permissions:
       contents: read

@@ -49,7 +49,7 @@ jobs:
     needs: verify
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm # zizmor: ignore[unpinned-images]
+      image: rust:1.100-bookworm # zizmor: ignore[unpinned-images]
       # mmdebstrap makes the image.
       options: --cap-add SYS_ADMIN
     timeout-minutes: 60
@@ -107,7 +107,7 @@ jobs:
           - { machine: ubuntu-24.04-arm, name: linux-aarch64 }
     runs-on: ${{ matrix.machine }}
     container:
-      image: rust:1.95-bookworm # zizmor: ignore[unpinned-images]
+      image: rust:1.100-bookworm # zizmor: ignore[unpinned-images]
     timeout-minutes: 60
     permissions:
       contents: read

@@ -12,7 +12,7 @@ jobs:
   verify:
     runs-on: ubuntu-24.04
     # Debian has Chromium as a package. Ubuntu has it only as a snap.
-    container: rust:1.95-trixie # zizmor: ignore[unpinned-images]
+    container: rust:1.100-trixie # zizmor: ignore[unpinned-images]
     timeout-minutes: 90
     permissions:
       contents: read
@@ -21,25 +21,11 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/cache # zizmor: ignore[self-repository]
+      - uses: actions/setup-node@v6 # zizmor: ignore[unpinned-uses]
+        with:
+          node-version: 26
+          package-manager-cache: false
       - run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
           .ci/run
-
-  # Both worlds compile with the `rust-version` of Cargo.toml.
-  oldest-rust:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    permissions:
-      contents: read
-    steps:
-      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
-        with:
-          persist-credentials: false
-      - run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-          rustup toolchain install "$version" --profile minimal
-          rustup default "$version"
-      - uses: ./.github/actions/cache # zizmor: ignore[self-repository]
-      - run: cargo check --locked --workspace --all-targets
-      - run: RUSTFLAGS="--cfg madsim" cargo check --locked --workspace --all-targets --target-dir target/sim

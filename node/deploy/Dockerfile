@@ -7,7 +7,7 @@
 #
 # It expects its configuration at /etc/starling/node.yml.
 
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 ARG TRAINED=
 WORKDIR /source
 COPY . .

@@ -2,7 +2,7 @@
 #
 #     docker build --file sim/night/Dockerfile --tag starling-sim .
 
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 WORKDIR /source
 COPY . .
 RUN cargo sim-fast plan 1 > /dev/null

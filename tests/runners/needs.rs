@@ -73,8 +73,8 @@ needs! {
         working("python3", &["-c", "import sys; sys.exit(sys.version_info < (3, 9))"]);
     PIP = "pip", "python3-pip", "the Python client's package",
         working("python3", &["-c", "import pip"]);
-    NODE = "Node.js 20", "nodejs", "the TypeScript client, and the store as a guest",
-        working("node", &["-e", "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)"]);
+    NODE = "Node.js 26", "nodejs", "the TypeScript client, and the store as a guest",
+        working("node", &["-e", "process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)"]);
     NPM = "npm", "npm", "the TypeScript client's package", on_path("npm");
     CHROMIUM = "Chromium", "chromium", "pages in a browser",
         std::env::var_os("CHROMIUM").map(PathBuf::from).or_else(|| on_path("chromium"));

@@ -49,6 +49,9 @@ impl Preflight {
         for (command, packages) in commands {
             text += &format!("    {command} {}\n", Vec::from_iter(packages).join(" "));
         }
+        if is_among(&needs::NODE, &self.missing) {
+            text += "Debian's Node.js is too old: take it from https://nodejs.org/en/download\n";
+        }
         Some(text)
     }
 }
@@ -75,9 +78,10 @@ mod tests {
         assert_eq!(without(&[], true), (None, vec![]));
         let (advice, skipped) = without(&["curl", "nodejs", "clippy"], true);
         let advice = advice.unwrap();
-        assert_eq!(advice.matches("Node.js 20  the TypeScript client").count(), 1, "{advice}");
+        assert_eq!(advice.matches("Node.js 26  the TypeScript client").count(), 1, "{advice}");
         let commands = "    rustup component add clippy\n    sudo apt-get install curl nodejs\n";
-        assert!(advice.ends_with(commands), "{advice}");
+        assert!(advice.contains(commands), "{advice}");
+        assert!(advice.ends_with("https://nodejs.org/en/download\n"), "{advice}");
         assert_eq!(skipped, ["lint", "lint-sim", "shipped", "detectors"]);
     }
 
