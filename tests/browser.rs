@@ -3,7 +3,6 @@
 //! Needs Chromium: the program `chromium` on PATH, or the one that the variable CHROMIUM names.
 //! Tests talk to it over two pipes, in the DevTools protocol: JSON, each message ended by a zero
 //! byte.
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Write as _};

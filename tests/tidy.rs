@@ -1,7 +1,6 @@
 //! Checks rules on the source code: imports only go down from floor to floor, only the runtime
 //! facade uses certain names, events are typed, every `select!` is `biased;`, every file has module
 //! docs, comments and docs fit 100 columns, and the links of the manual work.
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::fs;
 use std::path::{Path, PathBuf};

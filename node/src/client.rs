@@ -35,7 +35,7 @@ use crate::tls::{Stream, Trust};
 #[cfg(not(madsim))]
 mod tests;
 
-/// Highest number of bytes in an answer's body, unless [`Client::body_bytes_max`] changes it.
+/// Highest number of bytes in an answer's body. Only tests change it.
 pub(crate) const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Time between two requests after which a new connection is opened. It is shorter than the time

@@ -16,12 +16,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[cfg(not(madsim))]
 fn return_free_memory_soon() {
     // SAFETY: the function only requires that no other thread runs yet. It ignores unknown options.
-    unsafe { libmimalloc_sys::mi_option_set_default(PURGE_DELAY, 10) };
+    unsafe { libmimalloc_sys::mi_option_set_default(libmimalloc_sys::mi_option_purge_delay, 10) };
 }
-
-/// `mi_option_purge_delay` of mimalloc.h, in milliseconds. The crate has no constant for it.
-#[cfg(not(madsim))]
-const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
 
 /// Turns huge pages off for this process and its children. The allocator asks for them, and the
 /// kernel clears 2 MiB at the first access to one. In a virtual machine that took 5 to 7 ms, and
@@ -68,19 +64,4 @@ fn main() -> ExitCode {
          (cargo node …), or run the simulator (cargo sim …)"
     );
     ExitCode::FAILURE
-}
-
-#[cfg(all(test, not(madsim)))]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn purge_delay_has_the_right_option_number() {
-        // SAFETY: reads a number. No other thread sets it.
-        let before = unsafe { libmimalloc_sys::mi_option_get(PURGE_DELAY) };
-        assert_eq!(before, 1000, "mimalloc's default changed: check the option's number");
-        return_free_memory_soon();
-        // SAFETY: as above.
-        assert_eq!(unsafe { libmimalloc_sys::mi_option_get(PURGE_DELAY) }, 10);
-    }
 }

@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, future};
-use rand::RngCore;
+use rand::Rng as _;
 
 use crate::config::{self, Config};
 use crate::domain::formats::FormatLevel;

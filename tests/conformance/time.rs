@@ -134,7 +134,7 @@ fn monotonic_clock_never_goes_back() {
 /// tests check. `event::note` has an effect in simulation only.
 #[test]
 fn generators_of_one_purpose_differ() {
-    use rand::RngCore as _;
+    use rand::Rng as _;
     row(&["different: true"], async |_world, notes| {
         let draws = [rng::fork("row").next_u64(), rng::fork("row").next_u64()];
         event::note("row_ran", 0, 0);

@@ -2,7 +2,6 @@
 //!
 //! The pages live beside the code, and mdBook wants them in a folder of their own. So this copies
 //! them there, and points their links to source files back to the checkout, or to a given URL.
-#![expect(clippy::print_stdout, reason = "a command-line program")]
 
 use std::error::Error;
 use std::fs;

@@ -3,7 +3,6 @@
 //! Each measurement is a command that can be run by hand. `cargo figures WORD …` runs only those
 //! whose command holds one of the words, and writes nothing. Run them on a machine that
 //! does nothing else.
-#![expect(clippy::print_stdout, reason = "a command-line program")]
 
 use std::fmt::Write as _;
 use std::process::{Command, ExitCode, Stdio};

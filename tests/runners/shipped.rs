@@ -1,5 +1,4 @@
 //! `cargo shipped` builds the store and `starling-test`, and runs the files in `tests/shipped`.
-#![expect(clippy::print_stdout, reason = "a command-line program")]
 
 use std::error::Error;
 use std::fs;

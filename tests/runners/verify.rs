@@ -6,7 +6,6 @@
 //! It begins by naming the programs that are missing, and with `CI=true` it fails there. A test
 //! that lacks something prints `SKIPPED: ` and the reason. Each step lists these, and with
 //! `CI=true` it fails.
-#![expect(clippy::print_stdout, reason = "a command-line program")]
 
 mod background;
 mod choice;

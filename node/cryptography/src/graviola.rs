@@ -7,7 +7,7 @@ use std::io;
 use graviola::aead::XChaCha20Poly1305;
 use graviola::key_agreement::{p256, x25519};
 use graviola::signing::eddsa::Ed25519SigningKey;
-use rand::RngCore;
+use rand::Rng as _;
 use rustls::crypto::{
     ActiveKeyExchange, CryptoProvider, GetRandomFailed, SecureRandom, SharedSecret,
     SupportedKxGroup,

@@ -40,9 +40,7 @@ impl fmt::Display for Token {
 
 /// Computes murmur3 x64 128 of `bytes` with seed 0. Returns its first and its second 64 bits.
 pub fn murmur3(bytes: &[u8]) -> (u64, u64) {
-    let mut input = bytes;
-    // Reading from a slice cannot fail, so the default is never used.
-    let hash = murmur3::murmur3_x64_128(&mut input, 0).unwrap_or_default();
+    let hash = murmur3::murmur3_x64_128_of_slice(bytes, 0);
     (hash as u64, (hash >> 64) as u64)
 }
 

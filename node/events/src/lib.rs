@@ -27,6 +27,10 @@
 //! starling_events::events! { [Step] LogCut { bytes: u64 } "cuts {size} bytes"; }
 //! ```
 
+// It has only a build script.
+#[cfg(feature = "install-check")]
+use starling_install_check as _;
+
 mod field;
 mod kind;
 pub mod world;

@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex};
 
-use rand::RngCore;
+use rand::Rng as _;
 use tokio::sync::Notify;
 
 use super::changes::Changes;

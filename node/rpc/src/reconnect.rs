@@ -24,7 +24,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use rand::Rng;
+use rand::RngExt as _;
 
 use super::addresses::{Addresses, told};
 use super::clock::local_time;

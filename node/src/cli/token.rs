@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use rand::RngCore;
+use rand::Rng as _;
 
 use super::credentials::{read, secret_file};
 use super::{Exit, Failure, block_on, config, note, print};

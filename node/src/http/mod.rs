@@ -88,7 +88,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use axum::http::header::{HeaderMap, HeaderName};
-use rand::RngCore;
+use rand::Rng as _;
 
 use crate::config::Config;
 use crate::domain::key::murmur3;

@@ -35,7 +35,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::BufMut;
-use rand::RngCore;
+use rand::Rng as _;
 
 use super::error::{ClaimError, OpenError, RenewError, ReserveError};
 use super::small::Kind;

@@ -233,7 +233,7 @@ fn lossy_relay(node: SocketAddr, drops: Arc<AtomicUsize>) -> SocketAddr {
                 let mut bytes = [0; 4096];
                 while let Ok(len @ 1..) = server.read(&mut bytes) {
                     let count_down = |left: usize| left.checked_sub(1);
-                    if drops.fetch_update(Ordering::SeqCst, Ordering::SeqCst, count_down).is_ok() {
+                    if drops.try_update(Ordering::SeqCst, Ordering::SeqCst, count_down).is_ok() {
                         break;
                     }
                     client.write_all(&bytes[..len]).unwrap();

@@ -4,7 +4,7 @@
 //! a plan would change all that come after it. So every draw has a generator of its own: a ChaCha8
 //! stream whose key is (seed, purpose, entity, ordinal), such as "the 17th operation of client 2".
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 
@@ -23,10 +23,9 @@ impl Dice {
     /// The generator for draw `ordinal` about `entity`, for one purpose.
     pub fn stream(self, purpose: &str, entity: u64, ordinal: u64) -> Die {
         let mut key = [0u8; 32];
-        for (part, word) in
-            key.chunks_exact_mut(8).zip([self.seed, fnv1a(purpose), entity, ordinal])
-        {
-            part.copy_from_slice(&word.to_le_bytes());
+        let (parts, _) = key.as_chunks_mut::<8>();
+        for (part, word) in parts.iter_mut().zip([self.seed, fnv1a(purpose), entity, ordinal]) {
+            *part = word.to_le_bytes();
         }
         Die { rng: ChaCha8Rng::from_seed(key) }
     }

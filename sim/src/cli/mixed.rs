@@ -7,6 +7,7 @@
 //! Cargo.toml      starling-mixed: depends on starling-sim and on both nodes
 //! main.rs         sim/mixed/main.rs
 //! process.rs      run/cluster/process.rs, which starts the earlier node here
+//! runtime         sim/mixed/runtime.rs: today's runtime, as the earlier node needs it
 //! before/node     the earlier node, renamed to starling-before, and its crates as version 0.0.0
 //! ```
 
@@ -23,6 +24,7 @@ use super::{CommandError, MixedArguments};
 const LAST_RELEASE: &str = include_str!("../../mixed/last-release");
 
 const MAIN: &str = include_str!("../../mixed/main.rs");
+const RUNTIME: &str = include_str!("../../mixed/runtime.rs");
 const PROCESS: &str = include_str!("../run/cluster/process.rs");
 
 /// Builds the program for `arguments` and runs it. Returns its exit code.
@@ -78,6 +80,9 @@ fn write_packages(root: &Path, folder: &Path) -> io::Result<()> {
     fs::remove_file(folder.join("before/Cargo.toml"))?;
     fs::write(folder.join("Cargo.toml"), workspace_of_both(&workspace, &root.to_string_lossy()))?;
     fs::copy(root.join("Cargo.lock"), folder.join("Cargo.lock"))?;
+    fs::create_dir_all(folder.join("runtime"))?;
+    fs::write(folder.join("runtime/Cargo.toml"), runtime_manifest(&root.to_string_lossy()))?;
+    fs::write(folder.join("runtime/lib.rs"), RUNTIME)?;
     fs::write(folder.join("process.rs"), PROCESS)?;
     fs::write(folder.join("main.rs"), MAIN)
 }
@@ -92,7 +97,25 @@ fn renamed(manifest: &str) -> String {
     let manifest = manifest.replace("default-run = \"starling\"\n", "");
     // That package is not exported, and only tests need it.
     let manifest = manifest.replace("starling-tests = { path = \"../tests\" }\n", "");
+    // Only the program has an allocator, and cargo refuses two versions of its C library.
+    let manifest = manifest.replace("libmimalloc-sys.workspace = true\n", "");
+    let manifest = manifest.replace("mimalloc.workspace = true\n", "");
     manifest.replacen("name = \"starling-node\"", "name = \"starling-before\"\nautobins = false", 1)
+}
+
+/// The manifest of [`RUNTIME`].
+fn runtime_manifest(root: &str) -> String {
+    format!(
+        "[package]\n\
+         name = \"runtime-before\"\n\
+         version = \"0.0.0\"\n\
+         edition = \"2024\"\n\n\
+         [lib]\n\
+         path = \"lib.rs\"\n\n\
+         [dependencies]\n\
+         rand_chacha.workspace = true\n\
+         today = {{ package = \"starling-runtime\", path = \"{root}/node/runtime\" }}\n"
+    )
 }
 
 /// The manifest of the whole: the dependencies and profiles of the earlier version, with today's
@@ -104,7 +127,7 @@ fn workspace_of_both(earlier: &str, root: &str) -> String {
         "[workspace.dependencies]\n\
          starling-client = {{ path = \"{root}/node/clients/rust\" }}\n\
          starling-events = {{ path = \"{root}/node/events\" }}\n\
-         starling-runtime = {{ path = \"{root}/node/runtime\" }}\n\
+         starling-runtime = {{ path = \"runtime\", package = \"runtime-before\" }}\n\
          starling-world = {{ path = \"{root}/sim/world\" }}"
     );
     let rest = rest.join("\n").replacen("[workspace.dependencies]", &ours, 1);
@@ -170,7 +193,7 @@ mod tests {
             both.lines().filter_map(|line| line.strip_prefix(&start)).collect::<Vec<_>>()
         };
         assert_eq!(paths("storage"), ["\"before/node/storage\" }"]);
-        assert_eq!(paths("runtime"), ["\"/today/node/runtime\" }"]);
+        assert_eq!(paths("runtime"), ["\"runtime\", package = \"runtime-before\" }"]);
         assert_eq!(paths("events"), ["\"/today/node/events\" }"]);
         assert!(both.contains("[workspace.package]\nversion = \"0.0.0\""), "{both}");
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use rand_chacha::rand_core::RngCore;
+use rand_chacha::rand_core::Rng;
 use starling::client::{Client, Request, Response, kv_target};
 use starling_world::time;
 
@@ -83,7 +83,7 @@ impl LoadClient {
 }
 
 /// A JSON string that does not compress.
-fn random_string(rng: &mut impl RngCore, length: usize) -> Vec<u8> {
+fn random_string(rng: &mut impl Rng, length: usize) -> Vec<u8> {
     let mut text = vec![0; length + 2];
     rng.fill_bytes(&mut text);
     for byte in &mut text {

@@ -18,7 +18,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rand_chacha::rand_core::{RngCore, SeedableRng};
+use rand_chacha::rand_core::{Rng as _, SeedableRng};
 use starling::client::{Client, Request, kv_target};
 use starling_harness::run::start_on;
 use starling_world::link::{self, LinkSpec};

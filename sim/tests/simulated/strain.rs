@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rand_chacha::rand_core::RngCore;
+use rand_chacha::rand_core::Rng as _;
 use starling::client::{Client, Request};
 use starling::config::Member;
 use starling::node::Node;

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use crate::disk::kinds::{Dirty, kind_of};
 use crate::disk::{Disk, HandleId};

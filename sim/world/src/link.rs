@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use rand_chacha::rand_core::RngCore;
+use rand_chacha::rand_core::Rng as _;
 use serde::{Deserialize, Serialize};
 
 use crate::net::kernel::InFlight;

@@ -36,16 +36,16 @@ pub(crate) fn stream(seed: u64, name: &str, key: &[u64]) -> Rng {
         state = absorb(state, *word);
     }
     let mut bytes = [0u8; 32];
-    for chunk in bytes.chunks_exact_mut(8) {
+    for chunk in bytes.as_chunks_mut::<8>().0 {
         state = absorb(state, 0);
-        chunk.copy_from_slice(&state.to_le_bytes());
+        *chunk = state.to_le_bytes();
     }
     ChaCha8Rng::from_seed(bytes)
 }
 
 /// Returns one number of the generator `name`, for generators that take a short seed.
 pub(crate) fn number(seed: u64, name: &str, key: &[u64]) -> u64 {
-    use rand_chacha::rand_core::RngCore;
+    use rand_chacha::rand_core::Rng as _;
     stream(seed, name, key).next_u64()
 }
 

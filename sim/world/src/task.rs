@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 
 pub use madsim::task::yield_now;
 

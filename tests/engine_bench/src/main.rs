@@ -85,7 +85,7 @@ enum Command {
 fn main() {
     // Same settings as a node: mimalloc's `mi_option_purge_delay` in milliseconds, and no huge
     // pages. SAFETY: no other thread runs yet.
-    unsafe { libmimalloc_sys::mi_option_set_default(15, 10) };
+    unsafe { libmimalloc_sys::mi_option_set_default(libmimalloc_sys::mi_option_purge_delay, 10) };
     #[cfg(target_os = "linux")]
     let _result = rustix::thread::disable_transparent_huge_pages(true);
     let args = Args::parse();

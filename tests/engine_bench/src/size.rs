@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt as _;
 use starling_runtime::task;
 use starling_storage::Engine;
 

@@ -1,5 +1,4 @@
 //! The operations of each model, with the Rust client.
-#![expect(clippy::print_stdout, reason = "replies go to stdout")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env::var;

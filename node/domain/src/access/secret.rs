@@ -33,7 +33,7 @@ use std::fmt::{self, Write as _};
 use std::str::FromStr;
 
 use hkdf::Hkdf;
-use rand::RngCore;
+use rand::Rng;
 use sha2::Sha256;
 
 use super::token::{self, AccessTokenId};
@@ -72,7 +72,7 @@ pub enum SecretError {
 
 impl Secret {
     /// Makes a new secret.
-    pub fn random(rng: &mut impl RngCore) -> Self {
+    pub fn random(rng: &mut impl Rng) -> Self {
         let mut bytes = [0; SECRET_BYTES];
         rng.fill_bytes(&mut bytes);
         Self::new(bytes)

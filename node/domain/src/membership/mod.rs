@@ -81,7 +81,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rand::Rng;
+use rand::{Rng, RngExt as _};
 
 pub use admission::Stranger;
 pub use cluster_id::{ClusterId, StoredIds};

@@ -19,7 +19,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use rand::Rng;
+use rand::{Rng, RngExt as _};
 
 use super::members::{Entry, Slot};
 use super::probing::Probe;

@@ -16,7 +16,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use rand::Rng;
+use rand::{Rng, RngExt as _};
 
 use super::Machine;
 use super::members::Entry;

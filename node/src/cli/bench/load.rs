@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hdrhistogram::Histogram;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::super::credentials::Credentials;
 use super::super::token::now_s;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rand::RngCore;
+use rand::Rng as _;
 
 use super::Gossip;
 use crate::config::CLUSTER_ID;

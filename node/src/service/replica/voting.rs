@@ -8,7 +8,7 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use rand::RngCore;
+use rand::Rng as _;
 use tokio::sync::Notify;
 
 use super::commit::{Change, Origin};

@@ -180,7 +180,7 @@ impl RingKeeper {
 
     /// Creates or aborts `bucket`, which is pending in the ring of `view`.
     async fn end_creation(&self, view: &View, bucket: &str) -> Result<(), CreateError> {
-        let asked = Some(bucket).filter(|_| !mutant("creation-looks-only-once"));
+        let asked = if mutant("creation-looks-only-once") { None } else { Some(bucket) };
         let responses = self.survey(view, asked).await?;
         if let Err(obstacle) = responses.check_empty(bucket).and_then(|()| responses.complete()) {
             self.abort_creation(view, bucket).await?;

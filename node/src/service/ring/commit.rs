@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rand::{Rng as _, RngCore};
+use rand::{Rng as _, RngExt as _};
 
 pub use starling_api::change::Asked;
 

@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{self, BoxFuture};
-use rand::RngCore;
+use rand::Rng as _;
 
 use super::fencing::Fencing;
 use super::{ANSWER_WITHIN, RingKeeper, range_of};

@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn no_table_that_stays_in_level_0_overlaps_a_merged_one() {
-        use rand::{Rng as _, SeedableRng as _};
+        use rand::{RngExt as _, SeedableRng as _};
         let (mut rng, mut partial) = (rand_chacha::ChaCha8Rng::seed_from_u64(1), 0);
         for _ in 0..200 {
             let level0 = Level0 { slices: Slices::new(rng.random_range(0..24), 1), depth: 8 };

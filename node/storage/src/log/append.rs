@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use rand::RngCore;
+use rand::Rng as _;
 
 use super::format::{Batch, Place, SEGMENT_HEADER_BYTES, SegmentHeader, Stamp};
 use super::segment_path;

@@ -94,7 +94,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use rand::RngCore;
+use rand::Rng as _;
 
 use self::edit::{Change, State};
 use self::format::{Header, encode_edit};

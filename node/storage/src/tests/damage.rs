@@ -1,6 +1,6 @@
 //! Tests of torn and damaged files: they are cut or refused, and never give a wrong value.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 

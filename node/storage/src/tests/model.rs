@@ -1,7 +1,7 @@
 //! Random work against a `BTreeMap`, with flushes, compactions, snapshots, restarts and crashes of
 //! the process in between.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 

@@ -559,7 +559,7 @@ fn removed_keys_stay_removed_and_free_their_room() {
 /// With level 0 merged as a whole, each flushed byte would cost nearly four merged ones.
 #[test]
 fn level_0_is_merged_slice_by_slice_at_half_the_cost() {
-    use rand::{Rng as _, SeedableRng as _};
+    use rand::{RngExt as _, SeedableRng as _};
     run(async {
         let (dir, mut rng) = (temp_dir(), rand_chacha::ChaCha8Rng::seed_from_u64(1));
         let sizes = Options { memtable_bytes: 64 << 10, table_bytes: 48 << 10, ..plain() };

@@ -201,7 +201,7 @@ fn is_empty_range(from: Bound<&Key>, to: Bound<&Key>) -> bool {
 mod tests {
     use std::collections::BTreeMap;
 
-    use rand::{Rng as _, SeedableRng as _};
+    use rand::{RngExt as _, SeedableRng as _};
     use rand_chacha::ChaCha8Rng;
 
     use super::*;

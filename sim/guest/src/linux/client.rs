@@ -96,7 +96,7 @@ fn start(function: Function) -> Arc<Client> {
 fn line(value: &impl Serialize) -> Vec<u8> {
     let json = serde_json::to_vec(value).expect("operations and responses must be JSON");
     // Raw JSON may have line breaks, but only between its tokens.
-    json.into_iter().map(|byte| if byte == b'\n' { b' ' } else { byte }).chain([b'\n']).collect()
+    json.into_iter().map(|byte| if byte == b'\n' { b' ' } else { byte }).chain(*b"\n").collect()
 }
 
 /// The `main` of the guest.

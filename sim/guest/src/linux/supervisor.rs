@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use starling_events::world as events;
 use starling_world::disk::{self, Disk};
 use starling_world::{machine, process, rng, signal, system, time, trace, volume};

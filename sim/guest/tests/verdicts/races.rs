@@ -100,6 +100,7 @@ fn spinning_is_no_crash(sim: &mut Sim) {
     fn main() {
         static TURN: AtomicU64 = AtomicU64::new(0);
         static AWAITED: AtomicU64 = AtomicU64::new(0);
+        #[expect(clippy::missing_spin_loop, reason = "a loop without the hint is under test")]
         fn plain(turn: u64) {
             while TURN.load(Acquire) != turn {}
         }

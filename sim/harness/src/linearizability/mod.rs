@@ -124,7 +124,7 @@ impl<M: Model> Linearizable<M> {
             Interval {
                 who: call.client.to_string(),
                 from_ns: call.from_ns,
-                to_ns: Some(call.to_ns).filter(|_| call.outcome != Outcome::Unknown),
+                to_ns: (call.outcome != Outcome::Unknown).then_some(call.to_ns),
                 text: words(call),
                 note: note.clone(),
                 is_wrong: *place == stuck.call,

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use starling_harness::{Faults, Server, Sim};
 use starling_runtime::{event, mutant, rng};
 

@@ -185,7 +185,7 @@ impl Store {
 
     fn write(&self, kind: &str, digest: &str, value: &impl Serialize) -> io::Result<()> {
         let mut file = self.temporary()?;
-        file.write_all(&postcard::to_allocvec(value).map_err(about(kind))?)?;
+        file.write_all(&postcard::to_vec(value).map_err(about(kind))?)?;
         Ok(file.persist(self.path(kind, digest)?).map(drop)?)
     }
 

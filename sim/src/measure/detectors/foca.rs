@@ -11,7 +11,6 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -19,8 +18,7 @@ use std::time::Duration;
 use foca::{
     Config, Foca, Identity, NoCustomBroadcast, Notification, PostcardCodec, Runtime, Timer,
 };
-use rand::RngCore as _;
-use rand_0_10::TryRng;
+use rand::Rng as _;
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 use starling::runtime::time::Instant;
@@ -52,7 +50,7 @@ impl Factory for FocaFactory {
         // An identity raises its number when it renews itself. A step of 1,000 keeps the numbers of
         // two starts apart.
         let own = Id { addr: address_of(info.index), bump: info.starts * 1_000 };
-        let machine = Foca::new(own, config, FocaRng(info.rng), PostcardCodec);
+        let machine = Foca::new(own, config, info.rng, PostcardCodec);
         let timers = Timers { now: info.now, heap: BinaryHeap::new(), order: 0 };
         Box::new(FocaDetector { machine, timers, seeds: info.seeds, announce_at: info.now })
     }
@@ -78,26 +76,6 @@ impl Identity for Id {
 
     fn win_addr_conflict(&self, adversary: &Self) -> bool {
         self.bump > adversary.bump
-    }
-}
-
-/// Adapts the simulation's generator to foca's version of rand.
-struct FocaRng(ChaCha8Rng);
-
-impl TryRng for FocaRng {
-    type Error = Infallible;
-
-    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
-        Ok(self.0.next_u32())
-    }
-
-    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
-        Ok(self.0.next_u64())
-    }
-
-    fn try_fill_bytes(&mut self, dst: &mut [u8]) -> Result<(), Infallible> {
-        self.0.fill_bytes(dst);
-        Ok(())
     }
 }
 
@@ -138,7 +116,7 @@ impl Runtime<Id> for Callbacks<'_> {
 }
 
 struct FocaDetector {
-    machine: Foca<Id, PostcardCodec, FocaRng, NoCustomBroadcast>,
+    machine: Foca<Id, PostcardCodec, ChaCha8Rng, NoCustomBroadcast>,
     timers: Timers,
     seeds: Vec<MemberIndex>,
     announce_at: Instant,

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use rand::RngCore as _;
+use rand::Rng as _;
 use rand_chacha::ChaCha8Rng;
 use starling::domain::causality::NodeId;
 use starling::domain::membership::{Effects, Event, Health, Machine, MemberInfo, Options, Rule};

@@ -154,7 +154,9 @@ impl Session {
                 break;
             }
             let mut parameters = vec![("limit", &*limit), ("timeout_ms", &*timeout)];
-            parameters.extend(Some(("prefix", prefix)).filter(|_| !prefix.is_empty()));
+            if !prefix.is_empty() {
+                parameters.push(("prefix", prefix));
+            }
             parameters.extend(level.as_deref().map(|level| ("r", level)));
             parameters.extend(start.as_deref().map(|start| ("start", start)));
             let request = Request::get(bucket_target(&bucket, &parameters));

@@ -38,13 +38,12 @@ pub(super) fn parse(source: &str, origin: Option<&'static Origin>) -> Read<Node>
         let mut tag = tag(&event).map_err(|why| Problem::new(line, why))?;
         #[expect(clippy::wildcard_enum_match_arm, reason = "features of the parser add events")]
         let (mut node, anchor) = match event {
-            Event::Scalar(text, style, anchor, _) => {
-                let text = if span.is_empty() { "" } else { &text };
-                let node =
-                    Node { origin, line, value: scalar(line, text, style == ScalarStyle::Plain)? };
+            Event::Scalar { value, style, anchor_id: anchor, .. } => {
+                let text = if span.is_empty() { "" } else { &value };
+                let is_plain = matches!(style, ScalarStyle::Plain { .. });
+                let node = Node { origin, line, value: scalar(line, text, is_plain)? };
                 // Compose gives a program `true` for these.
-                let is_flag = style == ScalarStyle::Plain
-                    && ["True", "TRUE", "False", "FALSE"].contains(&text);
+                let is_flag = is_plain && ["True", "TRUE", "False", "FALSE"].contains(&text);
                 (
                     if is_flag && node.is_for_compose() {
                         node.with_text(&text.to_lowercase())
@@ -54,22 +53,23 @@ pub(super) fn parse(source: &str, origin: Option<&'static Origin>) -> Read<Node>
                     anchor,
                 )
             }
-            Event::SequenceStart(_, anchor, _) | Event::MappingStart(_, anchor, _) => {
+            Event::SequenceStart { anchor_id: anchor, .. }
+            | Event::MappingStart { anchor_id: anchor, .. } => {
                 open.push(Open { line, anchor, tag, items: Vec::new() });
                 if open.len() > DEPTH_MAX {
                     return Err(too_deep());
                 }
                 continue;
             }
-            Event::SequenceEnd | Event::MappingEnd => {
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                 let Open { line, anchor, tag: own, items } =
                     open.pop().expect("the parser pairs its events");
-                let value =
-                    if event == Event::MappingEnd { map(items)? } else { Value::List(items) };
+                let is_map = matches!(event, Event::MappingEnd { .. });
+                let value = if is_map { map(items)? } else { Value::List(items) };
                 tag = own;
                 (Node { origin, line, value }, anchor)
             }
-            Event::Alias(anchor) => {
+            Event::Alias { anchor_id: anchor, .. } => {
                 let node =
                     anchors.get(&anchor).filter(|node| open.len() + node.depth() <= DEPTH_MAX);
                 copied += node.map_or(0, Node::weight);
@@ -101,9 +101,9 @@ pub(super) fn parse(source: &str, origin: Option<&'static Origin>) -> Read<Node>
 
 /// The tag of Compose that a value begins with.
 fn tag(event: &Event<'_>) -> Result<Option<&'static str>, &'static str> {
-    let (Event::Scalar(.., Some(tag))
-    | Event::SequenceStart(.., Some(tag))
-    | Event::MappingStart(.., Some(tag))) = event
+    let (Event::Scalar { tag: Some(tag), .. }
+    | Event::SequenceStart { tag: Some(tag), .. }
+    | Event::MappingStart { tag: Some(tag), .. }) = event
     else {
         return Ok(None);
     };

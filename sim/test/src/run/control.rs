@@ -226,7 +226,7 @@ async fn execute(program: Program, words: Vec<String>, mut reply: oneshot::Sende
             (Child::beside(&program, &shell.args(words), BYTES_MAX), Vec::new());
         while output.len() < BYTES_MAX {
             match child.next().await {
-                Ok(line) => output.extend(line.into_iter().chain([b'\n'])),
+                Ok(line) => output.extend(line.into_iter().chain(*b"\n")),
                 Err(exit) => {
                     output.pop();
                     let errors = child.last_output().into_iter().map(|line| line + "\n").collect();

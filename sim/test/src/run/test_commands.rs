@@ -13,7 +13,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use starling_guest::internal::{Child, Exit};
 use starling_harness::Sim;
 use starling_harness::internal::{Attempted, Demand, Job, Stated, is_disturbed};

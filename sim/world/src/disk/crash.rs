@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rand::Rng;
+use rand::{Rng, RngExt as _};
 
 use super::faults::Kind;
 use super::journal::FileSystem;

@@ -16,7 +16,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rand::Rng;
+use rand::{Rng, RngExt as _};
 
 use super::faults::{Kind, errno, os_error};
 use super::file::FileBody;

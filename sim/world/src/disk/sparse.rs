@@ -148,7 +148,7 @@ impl Holes {
 mod tests {
     use std::collections::BTreeSet;
 
-    use rand::{Rng as _, SeedableRng as _};
+    use rand::{RngExt as _, SeedableRng as _};
     use rand_chacha::ChaCha8Rng;
 
     use super::{CHUNK_BYTES, Holes, Sparse};

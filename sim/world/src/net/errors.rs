@@ -5,7 +5,7 @@
 use std::io;
 use std::net::SocketAddr;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use starling_events::world as events;
 
 use super::address::{errno, os_error};

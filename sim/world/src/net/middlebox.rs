@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use starling_events::world as events;
 
 use super::connection::{ConnId, Connection, Ends, Outgoing, State};

@@ -5,7 +5,7 @@
 
 use std::task::Context;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use starling_events::{Packed, world as events};
 
 use super::connection::{ConnId, Fin, State};

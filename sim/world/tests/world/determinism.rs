@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use crate::common::{exited, ms, two, world};
-use rand::Rng as _;
+use rand::RngExt as _;
 use starling_world::link::{self, LinkSpec};
 use starling_world::net::{TcpListener, TcpStream, UdpSocket};
 use starling_world::{event, machine, rng, task, time};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::common::{Notes, exited, ms, now_ms, two, world};
-use rand::RngCore as _;
+use rand::Rng as _;
 use starling_world::net::{TcpListener, TcpStream, UdpSocket};
 use starling_world::{clock, event, machine, process, rng, signal, task, time, trace};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

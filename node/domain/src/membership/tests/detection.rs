@@ -1,6 +1,6 @@
 //! Crashed members are found soon, and live ones are never taken for down.
 
-use rand::Rng;
+use rand::RngExt as _;
 
 use super::net::{Net, info};
 use crate::membership::{Event, Health, Rule};

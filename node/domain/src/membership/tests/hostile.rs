@@ -1,7 +1,7 @@
 //! Damaged, forged and oversized datagrams.
 
 use proptest::prelude::*;
-use rand::{Rng, RngCore, SeedableRng};
+use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
 use super::net::{Net, WALL_MS, address, info};

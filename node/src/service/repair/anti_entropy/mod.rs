@@ -37,7 +37,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use rand::RngCore;
+use rand::Rng as _;
 use tokio::sync::Notify;
 
 use self::answering::Answering;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use rand::RngCore;
+use rand::Rng as _;
 
 use super::{Home, Options, Owners, Shared};
 use crate::domain::event;

@@ -133,7 +133,7 @@ impl Member {
         let at_once = self.at_once.fetch_add(1, Ordering::SeqCst) + 1;
         self.most_at_once.fetch_max(at_once, Ordering::SeqCst);
         let mut conduct = *lock(&self.conduct);
-        let left = self.acks_left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| {
+        let left = self.acks_left.try_update(Ordering::SeqCst, Ordering::SeqCst, |left| {
             left.checked_sub(u64::from(matches!(conduct, Conduct::Ack | Conduct::AckSlowly)))
         });
         if left.is_err() {

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use rand::RngCore;
+use rand::Rng as _;
 
 use super::answering::Answering;
 use super::finder::Finder;

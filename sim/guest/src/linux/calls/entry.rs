@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::task::Poll;
 
-use rand::RngCore as _;
+use rand::Rng as _;
 use starling_world::system;
 
 use super::table;

@@ -163,7 +163,7 @@ fn function_of(file: &[u8], segments: &[Elf64_Phdr], address: u64) -> Option<u64
 
 #[cfg(test)]
 mod tests {
-    use rand::{RngCore as _, SeedableRng as _};
+    use rand::{Rng as _, SeedableRng as _};
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use rand::RngCore as _;
+use rand::Rng as _;
 
 use super::file::{Backing, FileOps, Io, Open};
 use super::paths::Node;

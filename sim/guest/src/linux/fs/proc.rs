@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use libc::{AF_INET, AF_INET6, SOCK_DGRAM, SOCK_STREAM};
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::builtin::{self, Row, link, text};
 use super::descriptor::DESCRIPTORS_MAX;

@@ -352,7 +352,7 @@ impl Memory {
 
 #[cfg(test)]
 mod tests {
-    use rand::Rng as _;
+    use rand::RngExt as _;
     use starling_world::rng;
 
     use super::*;

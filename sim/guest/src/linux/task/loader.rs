@@ -7,7 +7,7 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 
 use libc::{Elf64_Ehdr, Elf64_Phdr, PROT_EXEC, PROT_NONE, PROT_READ, PROT_WRITE};
-use rand::RngCore as _;
+use rand::Rng as _;
 use starling_world::fence;
 
 use super::credentials::Credentials;

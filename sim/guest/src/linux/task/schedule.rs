@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use starling_events::world as events;
 use starling_world::process::{self, MachineId};
 use starling_world::{event, rng, system, task, time};

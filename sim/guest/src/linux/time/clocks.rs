@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use libc::{CLOCK_REALTIME, CLOCK_REALTIME_ALARM, CLOCK_REALTIME_COARSE, CLOCK_TAI};
-use rand::RngCore as _;
+use rand::Rng as _;
 use starling_world::process::{self, ProcessId};
 use starling_world::{rng, system, time};
 

@@ -37,9 +37,10 @@ impl<L: Copy> Graph<L> {
                     best = Some(self.labels_around(start, &reached));
                     break;
                 }
-                for at in self.firsts[vertex]..self.firsts[vertex + 1] {
+                let outgoing = self.firsts[vertex]..self.firsts[vertex + 1];
+                for (at, &edge) in outgoing.clone().zip(&self.edges[outgoing]) {
                     steps += 1;
-                    match self.edges[at] {
+                    match edge {
                         (_, to, _) if to < start || components[to] != components[start] => {}
                         (_, to, Some(_)) => waiting.push_back((to, length + 1, at)),
                         (_, to, None) => waiting.push_front((to, length, at)),

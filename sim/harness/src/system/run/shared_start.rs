@@ -48,7 +48,7 @@ pub(crate) fn learn(sim: &Sim, plan: &Script, limit: Duration) {
         let job = || {
             sweep::mute();
             let (start, bytes) = prepare(sim, own);
-            postcard::to_allocvec(&start).map(|head| [head, bytes].concat()).unwrap_or_default()
+            postcard::to_vec(&start).map(|head| [head, bytes].concat()).unwrap_or_default()
         };
         let output = sweep::output_of(limit, job, |_| {}).ok()?;
         let (start, bytes) = postcard::take_from_bytes::<Start<Packed>>(&output).ok()?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::{ChaCha8Rng, Disk, OpenMode, SeedableRng as _};
 use super::{content, durable_file, every_crash, path};
