@@ -18,8 +18,7 @@ runs:
         path: |
           ${{ steps.rust.outputs.home }}/registry/index
           ${{ steps.rust.outputs.home }}/registry/cache
-          target/*/build
-          target/*/*/build
-          target/**/.fingerprint
-          target/**/deps/lib*
-          !target/**/deps/libstarling*
+          target/*/build/*
+          target/*/*/build/*
+          !target/*/build/starling*
+          !target/*/*/build/starling*

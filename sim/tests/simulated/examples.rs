@@ -10,8 +10,8 @@ fn example(name: &str, folder: &Path, arguments: &[&str]) -> Output {
 }
 
 fn command(name: &str, folder: &Path) -> Command {
-    let test = std::env::current_exe().unwrap();
-    let program = test.parent().unwrap().with_file_name("examples").join(name);
+    let simulator = Path::new(env!("CARGO_BIN_EXE_starling-sim"));
+    let program = simulator.with_file_name("examples").join(name);
     std::fs::create_dir_all(folder).unwrap();
     let mut command = Command::new(program);
     command.current_dir(folder);
