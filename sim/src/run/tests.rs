@@ -20,7 +20,7 @@ use starling::domain::codec::Decoder;
 use starling::domain::object::{Content, Object, Sibling};
 use starling::http::io::HyperIo;
 use starling_world::net::TcpListener;
-use starling_world::task;
+use starling_world::{signal, task};
 
 use crate::events::STEPS;
 use crate::machine::NodeNo;
@@ -64,7 +64,12 @@ impl Nodes for OneMap {
             let at = (address(site.node), HTTP_PORT);
             let listener = TcpListener::bind(at).await.unwrap();
             loop {
-                let Ok((stream, _)) = listener.accept().await else { continue };
+                let accepted = tokio::select! {
+                    biased;
+                    _ = signal::shutdown() => return "asked to stop".to_owned(),
+                    accepted = listener.accept() => accepted,
+                };
+                let Ok((stream, _)) = accepted else { continue };
                 let (map, plan) = (Arc::clone(&map), Arc::clone(&plan));
                 let service = hyper::service::service_fn(move |request| {
                     let (map, plan) = (Arc::clone(&map), Arc::clone(&plan));
