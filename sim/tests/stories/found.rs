@@ -28,8 +28,8 @@ fn a_write_outlives_its_client(story: &mut Story) {
         drop each time that n1 sends `Replicate` to n3
         drop each time that n1 sends `DeliverHint` to n3
         put milk at n1, quorum 3
-          n1 -> n3: Replicate (dropped)
           n1 -> n2: Replicate
+          n1 -> n3: Replicate (dropped)
           n2 -> n1: Stored
         the client disconnects
           n1 keeps a hint of cart/40 for n3
@@ -99,8 +99,8 @@ fn a_lost_reply_does_not_void_a_collection(story: &mut Story) {
         delete at n1, quorum 3
         => acks: 3
           n1 confirms that cart/40 is deleted
-          n3 confirms that cart/40 is deleted
           n2 confirms that cart/40 is deleted
+          n3 confirms that cart/40 is deleted
         n3 notes `tombstone_confirmed`
         drop each time that n1 sends `CollectTombstones` to n3
           n1 confirms that cart/40 is deleted

@@ -77,8 +77,8 @@ fn a_node_says_goodbye(story: &mut Story) {
     story.snapshot(|transcript| {
         insta::assert_snapshot!(transcript, @"
         stop n3
-          n2 heard that n3 has stopped
           n1 heard that n3 has stopped
+          n2 heard that n3 has stopped
 
         With goodbye-is-ignored, the story fails.
         ");
@@ -105,8 +105,8 @@ fn a_node_notices_its_own_pause(story: &mut Story) {
         n1 sees n3 as Down
         resume n3
           n3 notices that it was paused
-          n1 takes n3 for up
           n2 takes n3 for up
+          n1 takes n3 for up
         n1 sees n3 as Up
 
         With own-pause-is-not-noticed, the check failure-detection/own-pause-noticed fails.

@@ -42,8 +42,8 @@ fn a_tombstone_waits_for_every_replica(story: &mut Story) {
           n2 confirms that cart/40 is deleted
         heal
           n1 confirms that cart/40 is deleted
-          n3 confirms that cart/40 is deleted
           n2 confirms that cart/40 is deleted
+          n3 confirms that cart/40 is deleted
           n1 collects cart/40: it was deleted everywhere
           n3 collects cart/40: it was deleted everywhere
           n2 collects cart/40: it was deleted everywhere

@@ -65,12 +65,12 @@ fn replicas_converge_after_a_partition(story: &mut Story) {
         put eggs at n3, without a context, quorum 1
         => acks: 1
         heal
+          n1 -> n3: DeliverHint
+          n3 -> n1: Stored
           n3 -> n1: DeliverHint
           n1 -> n3: Stored
           n3 -> n2: DeliverHint
           n2 -> n3: Stored
-          n1 -> n3: DeliverHint
-          n3 -> n1: Stored
         n1 stores eggs and milk
         n2 stores eggs and milk
         n3 stores eggs and milk
