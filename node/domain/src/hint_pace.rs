@@ -180,7 +180,7 @@ impl Pacer {
     /// [`delivered`](Self::delivered) or [`failed`](Self::failed).
     ///
     /// # Panics
-    /// If no hint [may be sent](Self::may_send).
+    /// If no hint may be sent.
     pub fn sent(&mut self, now: Instant) -> Sent {
         assert!(self.may_send(now), "{} in flight, window {}", self.in_flight, self.window);
         self.in_flight += 1;

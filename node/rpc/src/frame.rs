@@ -208,7 +208,7 @@ impl FrameReader {
     }
 
     /// Reads once and returns the number of bytes; 0: the other side has closed the stream. Call it
-    /// after [`next_frame`](Self::next_frame) has returned `None`.
+    /// after `next_frame` has returned `None`.
     ///
     /// # Errors
     /// Errors of the stream.

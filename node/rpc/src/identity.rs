@@ -3,7 +3,7 @@
 //! A node's id and generation are in its data folder. The generation rises at every start, and now
 //! and then while the process runs. If a folder is replaced by an older copy, the node starts with
 //! a generation that other nodes know already, from another process. So each side of a handshake
-//! sends the newest generation that it has seen of the other, and [`LocalInfo::is_outdated_by`]
+//! sends the newest generation that it has seen of the other, and `LocalInfo::is_outdated_by`
 //! compares.
 //!
 //! A node that learns so that it is outdated completes no handshake until it has marked its data as
@@ -299,7 +299,7 @@ pub struct PeerInfo {
     /// Where its end of the connection is.
     pub addr: SocketAddr,
     /// The newest process of this node that it had seen before this connection; `None`: none. See
-    /// [`LocalInfo::is_outdated_by`].
+    /// `LocalInfo::is_outdated_by`.
     pub saw_us: Option<Sighting>,
 }
 

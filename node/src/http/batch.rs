@@ -1,10 +1,10 @@
 //! `POST /v1/batch`: many operations in one request, each with an answer of its own.
 //!
-//! A batch is no transaction. Up to [`CONCURRENT_MAX`] operations run at a time, each like a single
+//! A batch is no transaction. Up to `CONCURRENT_MAX` operations run at a time, each like a single
 //! request. All share one deadline. A batch that cannot be parsed is refused as a whole, before any
 //! operation begins. A wrong operation is refused alone.
 //!
-//! All answers stay in memory until the last one is ready. So after [`BATCH_BYTES`] of answers,
+//! All answers stay in memory until the last one is ready. So after `BATCH_BYTES` of answers,
 //! further reads are refused, and the client asks for them again.
 
 mod operations;

@@ -329,7 +329,7 @@ impl Engine {
         raising.await.unwrap_or(Err(RenewError::Closed))
     }
 
-    /// Reserves [`EPOCH_BLOCK`](super::identity::EPOCH_BLOCK) epochs, the next ones from `at_least`
+    /// Reserves `EPOCH_BLOCK` epochs, the next ones from `at_least`
     /// on. The reservation is durable when this returns. No other call, of this process or a later
     /// one, returns any of them.
     ///

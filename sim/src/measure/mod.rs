@@ -12,7 +12,7 @@
 //! The last three exist only in the simulated world. They alone can fail: `large` if the cluster
 //! does not form or a node is suspected, `staleness` if a read misses a write although R + W > N,
 //! and `regions` if a write is not seen elsewhere within a minute. The promises of the store are
-//! checked by [`oracle`](crate::oracle).
+//! checked by `oracle`.
 
 pub mod detectors;
 #[cfg(madsim)]

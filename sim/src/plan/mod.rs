@@ -135,7 +135,7 @@ pub struct Settings {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint_age_s: Option<u64>,
     /// The period in which each pair of replicas compares each partition; `None`: the node's
-    /// default. [`NEVER_MS`]: never in this run.
+    /// default. `NEVER_MS`: never in this run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub anti_entropy_ms: Option<u64>,
     /// The most bytes of hints that a node keeps; `None`: the node's default, which no plan's

@@ -67,7 +67,7 @@ pub enum Refused {
     Revoked(String),
 }
 
-/// The access token would have more than [`ACCESS_TOKEN_BYTES_MAX`] characters.
+/// The access token would have more than `ACCESS_TOKEN_BYTES_MAX` characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("an access token has no room for so many keys: name fewer, or make several tokens")]
 pub struct TooManyRights;

@@ -62,7 +62,7 @@ pub struct Region {
 pub enum Ask {
     /// First question: compares the roots of some partitions.
     Roots {
-        /// At most [`ROOTS_MAX`] roots.
+        /// At most `ROOTS_MAX` roots.
         roots: Vec<Root>,
     },
     /// Asks for the hashes of the level `to` below some nodes.
@@ -111,7 +111,7 @@ pub enum Verdict {
     Differs {
         /// Depth of the answering side's tree.
         bits: u8,
-        /// Its hashes of level [`LEVEL_STEP`](super::tree::LEVEL_STEP), or of the leaves if one of
+        /// Its hashes of level `LEVEL_STEP`, or of the leaves if one of
         /// the trees is less deep. Empty if the answer had no room for them: ask again.
         hashes: Vec<u64>,
     },

@@ -88,7 +88,7 @@ impl PartitionRange {
     ///
     /// # Panics
     /// If this is not a partition: its length is a power of two, at least
-    /// 2^[`LEVEL_MAX`](tree::LEVEL_MAX), and `first` is a multiple of it.
+    /// 2^`LEVEL_MAX`, and `first` is a multiple of it.
     pub fn new(first: Token, last: Token) -> Self {
         let bits = (last.0 - first.0).count_ones();
         let low = u64::MAX.checked_shr(64 - bits).unwrap_or(0);

@@ -20,7 +20,7 @@
 //! # Recent writes
 //!
 //! A write of the last [two seconds](RECENT) may still be on its way to the other replicas.
-//! Exchanges skip such keys, so they are remembered here: the last [`RECENT_MAX`] of them. If there
+//! Exchanges skip such keys, so they are remembered here: the last `RECENT_MAX` of them. If there
 //! are more, the oldest are dropped, and an exchange may send their objects a second time.
 
 use std::collections::{BTreeMap, VecDeque};

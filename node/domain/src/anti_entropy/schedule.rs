@@ -211,7 +211,7 @@ pub struct Batch {
     pub with: NodeIndex,
     /// A copy may be incomplete, so the exchanges must be thorough.
     pub thorough: bool,
-    /// At most [`ROOTS_MAX`] partitions, in the order in which to exchange them.
+    /// At most `ROOTS_MAX` partitions, in the order in which to exchange them.
     pub partitions: Vec<u32>,
 }
 

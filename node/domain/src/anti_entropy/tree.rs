@@ -4,9 +4,9 @@
 //! computed from them. So replicas whose trees differ in depth compare at the depth of the smaller
 //! one.
 //!
-//! The depth follows the number of keys ([`bits_for`]): a leaf holds at most 64 keys, until the
+//! The depth follows the number of keys (`bits_for`): a leaf holds at most 64 keys, until the
 //! tree is 14 levels deep (a million keys). A leaf takes 8 bytes. Every tree has 128 leaves from
-//! the start ([`BITS_MIN`]), since a deeper tree takes a scan of all keys to build.
+//! the start (`BITS_MIN`), since a deeper tree takes a scan of all keys to build.
 //!
 //! | keys of a partition | up to 64 | 1,024 | 8,192 | 131,072 | 1,048,576 and more |
 //! |---|---|---|---|---|---|
@@ -57,7 +57,7 @@ impl Tree {
     /// Creates an empty tree of depth `bits`.
     ///
     /// # Panics
-    /// If it is deeper than [`LEVEL_MAX`].
+    /// If it is deeper than `LEVEL_MAX`.
     pub fn new(bits: u8) -> Self {
         assert!(bits <= LEVEL_MAX, "no tree is {bits} deep");
         Self { bits, keys: 0, root: 0, leaves: vec![0; 1 << bits].into() }

@@ -1,6 +1,6 @@
 //! The keys that clients use most at this node, from a sample of their requests.
 //!
-//! About one request of 64 is counted. A table has room for [`TRACKED_MAX`] keys. If it is full, a
+//! About one request of 64 is counted. A table has room for `TRACKED_MAX` keys. If it is full, a
 //! new key takes the place of the least counted one, and begins with its count. So a key with more
 //! than 1/256 of the requests is never missed, however many others there are.
 //!

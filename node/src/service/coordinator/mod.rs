@@ -24,7 +24,7 @@
 //!
 //! A replica that cannot be reached is asked again until the request's deadline, but no longer than
 //! [`Timeouts::unreachable`]. So a request that cannot meet its quorum fails soon and frees its
-//! memory. Work that goes on after an answer is bounded too ([`BACKGROUND_MAX`]).
+//! memory. Work that goes on after an answer is bounded too (`BACKGROUND_MAX`).
 //!
 //! Requests ask for replicas, not for nodes. If a replica has just moved, the node that held it
 //! says so, and `ask_holder` asks the next one that may hold it.

@@ -55,7 +55,7 @@ pub struct Table {
 
 impl Table {
     /// Opens the table at `path`, which must belong to `origin`. Reads and checks everything but
-    /// the blocks. A damaged filter is no error: see [`has_filter`](Self::has_filter).
+    /// the blocks. A damaged filter is no error: see `has_filter`.
     ///
     /// # Errors
     /// [`TableError::Missing`], [`TableError::Foreign`], [`TableError::Version`],
