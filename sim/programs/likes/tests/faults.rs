@@ -24,12 +24,13 @@ async fn like() -> ScriptResult<String> {
 }
 
 #[starling_harness::test(seeds = 10)]
+#[rustfmt::skip]
 fn faults_begin_at_steps(sim: &mut Sim) {
     use starling_harness::{Fault, When};
 
     sim.program("app", 1, |_| Program::new(env!("CARGO_BIN_EXE_likes"))).ready_on(8080);
     sim.tokio_script(async |control| {
-        control.inject_at(When::disk("app", "syncs"), Fault::PowerLoss.on("app"));
+        control.inject_at(When::disk("app", "writes"), Fault::PowerLoss.on("app"));
         assert!(like().await.is_err());
         control.restart("app").await;
         control.inject_at(When::response("app", "client", "POST /like"), Fault::ConnectionReset.on("app"));
