@@ -6,8 +6,9 @@ use std::io::{self, Read as _, Write as _};
 use std::ops::RangeBounds;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{Entry, LogId, LogState, RaftLogReader, StorageError, StorageIOError, Vote};
+use openraft::alias::{EntryOf, LogIdOf, VoteOf};
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{LogState, RaftLogReader};
 use serde::{Deserialize, Serialize};
 
 use crate::Types;
@@ -18,14 +19,14 @@ pub(crate) struct Log(Arc<Mutex<Stored>>);
 struct Stored {
     file: File,
     syncs: bool,
-    vote: Option<Vote<u64>>,
-    entries: Vec<Entry<Types>>,
+    vote: Option<VoteOf<Types>>,
+    entries: Vec<EntryOf<Types>>,
 }
 
 #[derive(Serialize, Deserialize)]
 enum Record {
-    Vote(Vote<u64>),
-    Entry(Entry<Types>),
+    Vote(VoteOf<Types>),
+    Entry(EntryOf<Types>),
     Truncate(usize),
 }
 
@@ -79,7 +80,7 @@ impl RaftLogReader<Types> for Log {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + Send>(
         &mut self,
         range: R,
-    ) -> Result<Vec<Entry<Types>>, StorageError<u64>> {
+    ) -> io::Result<Vec<EntryOf<Types>>> {
         Ok(self
             .stored()
             .entries
@@ -88,12 +89,16 @@ impl RaftLogReader<Types> for Log {
             .cloned()
             .collect())
     }
+
+    async fn read_vote(&mut self) -> io::Result<Option<VoteOf<Types>>> {
+        Ok(self.stored().vote)
+    }
 }
 
 impl RaftLogStorage<Types> for Log {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<Types>, StorageError<u64>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
         let last_log_id = self.stored().entries.last().map(|entry| entry.log_id);
         Ok(LogState { last_purged_log_id: None, last_log_id })
     }
@@ -102,32 +107,24 @@ impl RaftLogStorage<Types> for Log {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), StorageError<u64>> {
-        Ok(self.write([Record::Vote(*vote)]).map_err(|error| StorageIOError::write_vote(&error))?)
+    async fn save_vote(&mut self, vote: &VoteOf<Types>) -> io::Result<()> {
+        self.write([Record::Vote(*vote)])
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError<u64>> {
-        Ok(self.stored().vote)
-    }
-
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        flushed: LogFlushed<Types>,
-    ) -> Result<(), StorageError<u64>>
+    async fn append<I>(&mut self, entries: I, flushed: IOFlushed<Types>) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<Types>> + Send,
+        I: IntoIterator<Item = EntryOf<Types>> + Send,
     {
-        flushed.log_io_completed(self.write(entries.into_iter().map(Record::Entry)));
+        flushed.io_completed(self.write(entries.into_iter().map(Record::Entry)));
         Ok(())
     }
 
-    async fn truncate(&mut self, from: LogId<u64>) -> Result<(), StorageError<u64>> {
-        let written = self.write([Record::Truncate(from.index as usize)]);
-        Ok(written.map_err(|error| StorageIOError::write_logs(&error))?)
+    async fn truncate_after(&mut self, last: Option<LogIdOf<Types>>) -> io::Result<()> {
+        let len = last.map_or(0, |last| last.index + 1);
+        self.write([Record::Truncate(len as usize)])
     }
 
-    async fn purge(&mut self, _: LogId<u64>) -> Result<(), StorageError<u64>> {
+    async fn purge(&mut self, _: LogIdOf<Types>) -> io::Result<()> {
         unreachable!("there are no snapshots")
     }
 }

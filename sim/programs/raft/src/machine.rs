@@ -1,52 +1,57 @@
 //! The state machine. It is in memory, and a new process applies the whole log again.
 
 use std::collections::HashMap;
-use std::io::Cursor;
+use std::io::Result;
 
-use openraft::storage::RaftStateMachine;
-use openraft::{EmptyNode, Entry, EntryPayload, LogId, RaftSnapshotBuilder, Snapshot};
-use openraft::{SnapshotMeta, StorageError, StoredMembership};
+use futures_util::{Stream, TryStreamExt as _};
+use openraft::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, RaftSnapshotBuilder, StoredMembership};
 
-use crate::Types;
-
-type Result<T> = std::result::Result<T, StorageError<u64>>;
+use crate::{Command, Types};
 
 #[derive(Default)]
 pub(crate) struct Machine {
-    applied: Option<LogId<u64>>,
-    membership: StoredMembership<u64, EmptyNode>,
+    applied: Option<LogIdOf<Types>>,
+    membership: StoredMembershipOf<Types>,
     numbers: HashMap<String, u64>,
 }
 
 impl RaftStateMachine<Types> for Machine {
+    type SnapshotData = ();
     type SnapshotBuilder = Self;
 
     async fn applied_state(
         &mut self,
-    ) -> Result<(Option<LogId<u64>>, StoredMembership<u64, EmptyNode>)> {
+    ) -> Result<(Option<LogIdOf<Types>>, StoredMembershipOf<Types>)> {
         Ok((self.applied, self.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Option<u64>>>
+    async fn apply<S>(&mut self, mut entries: S) -> Result<()>
     where
-        I: IntoIterator<Item = Entry<Types>> + Send,
+        S: Stream<Item = Result<EntryResponder<Types>>> + Unpin + Send,
     {
-        let apply = |entry: Entry<Types>| {
+        while let Some((entry, responder)) = entries.try_next().await? {
             self.applied = Some(entry.log_id);
-            match entry.payload {
-                EntryPayload::Normal((name, Some(value))) => self.numbers.insert(name, value),
-                EntryPayload::Normal((name, None)) => self.numbers.get(&name).copied(),
+            let response = match entry.payload {
+                EntryPayload::Normal(Command(name, Some(value))) => {
+                    self.numbers.insert(name, value)
+                }
+                EntryPayload::Normal(Command(name, None)) => self.numbers.get(&name).copied(),
                 EntryPayload::Membership(membership) => {
                     self.membership = StoredMembership::new(self.applied, membership);
                     None
                 }
                 EntryPayload::Blank => None,
+            };
+            if let Some(responder) = responder {
+                responder.send(response);
             }
-        };
-        Ok(entries.into_iter().map(apply).collect())
+        }
+        Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>> {
+    async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<Types, ()>>> {
         Ok(None)
     }
 
@@ -54,21 +59,15 @@ impl RaftStateMachine<Types> for Machine {
         unreachable!("there are no snapshots")
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Cursor<Vec<u8>>>> {
-        unreachable!("there are no snapshots")
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        _: &SnapshotMeta<u64, EmptyNode>,
-        _: Box<Cursor<Vec<u8>>>,
-    ) -> Result<()> {
+    async fn install_snapshot(&mut self, _: &SnapshotMetaOf<Types>, _: ()) -> Result<()> {
         unreachable!("there are no snapshots")
     }
 }
 
 impl RaftSnapshotBuilder<Types> for Machine {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<Types>> {
+    type SnapshotData = ();
+
+    async fn build_snapshot(&mut self) -> Result<SnapshotOf<Types, ()>> {
         unreachable!("there are no snapshots")
     }
 }

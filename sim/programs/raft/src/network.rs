@@ -1,16 +1,17 @@
 //! Calls to the other nodes, as JSON over HTTP.
 
-use openraft::error::{InstallSnapshotError, RPCError, RaftError, RemoteError, Unreachable};
-use openraft::network::RPCOption;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
-use openraft::raft::{InstallSnapshotRequest, InstallSnapshotResponse};
-use openraft::{EmptyNode, RaftNetwork, RaftNetworkFactory};
+use openraft::alias::{SnapshotOf, VoteOf};
+use openraft::errors::{RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{RPCOption, RaftNetworkV2};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse};
+use openraft::raft::{StreamAppendError, VoteRequest, VoteResponse};
+use openraft::{EmptyNode, RaftNetworkFactory};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::Types;
 
-type Reply<T, E = RaftError<u64>> = Result<T, RPCError<u64, EmptyNode, E>>;
+type Reply<T> = Result<T, RPCError<Types>>;
 
 #[derive(Default)]
 pub(crate) struct Network(reqwest::Client);
@@ -26,32 +27,47 @@ impl RaftNetworkFactory<Types> for Network {
 }
 
 impl Peer {
-    async fn call<T: DeserializeOwned>(&self, path: &str, rpc: impl Serialize) -> Reply<T> {
+    async fn call<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        rpc: impl Serialize,
+        option: RPCOption,
+    ) -> Reply<T> {
         let request = self.0.post(format!("http://raft-{}:8080/{path}", self.1)).json(&rpc);
-        let reply = async { request.send().await?.json::<Result<T, RaftError<u64>>>().await };
+        let request = request.timeout(option.hard_ttl());
+        let reply = async { request.send().await?.json::<Result<T, RaftError<Types>>>().await };
         let reply = reply.await.map_err(|error| Unreachable::new(&error))?;
-        Ok(reply.map_err(|error| RemoteError::new(self.1, error))?)
+        Ok(reply.map_err(|error| Unreachable::new(&error))?)
     }
 }
 
-impl RaftNetwork<Types> for Peer {
+impl RaftNetworkV2<Types> for Peer {
+    type SnapshotData = ();
+
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<Types>,
-        _: RPCOption,
-    ) -> Reply<AppendEntriesResponse<u64>> {
-        self.call("append", rpc).await
+        option: RPCOption,
+    ) -> Reply<AppendResult<Types>> {
+        let reply: Result<_, StreamAppendError<Types>> = self.call("append", rpc, option).await?;
+        Ok(reply.map_err(AppendError::from))
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<u64>, _: RPCOption) -> Reply<VoteResponse<u64>> {
-        self.call("vote", rpc).await
-    }
-
-    async fn install_snapshot(
+    async fn vote(
         &mut self,
-        _: InstallSnapshotRequest<Types>,
+        rpc: VoteRequest<Types>,
+        option: RPCOption,
+    ) -> Reply<VoteResponse<Types>> {
+        self.call("vote", rpc, option).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        _: VoteOf<Types>,
+        _: SnapshotOf<Types, ()>,
+        _: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
-    ) -> Reply<InstallSnapshotResponse<u64>, RaftError<u64, InstallSnapshotError>> {
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         unreachable!("there are no snapshots")
     }
 }

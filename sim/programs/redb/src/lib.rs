@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 
-use redb::{Database, Durability, ReadableDatabase as _, TableDefinition};
+use redb::{Database, Durability, ReadableDatabase as _, ReadableTable as _, TableDefinition};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -51,7 +51,8 @@ fn serve(db: &Database, mut stream: &TcpStream) -> Result {
             "written".to_owned()
         }
         None => {
-            let found = db.begin_read()?.open_table(NUMBERS)?.get(request)?;
+            let table = db.begin_read()?.open_table(NUMBERS)?;
+            let found = table.get(request)?;
             found.map_or("none".to_owned(), |found| found.value().to_string())
         }
     };
