@@ -13,8 +13,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 #[starling_harness::test(seeds = 5)]
 #[rustfmt::skip]
 fn seeds_draw_the_faults(sim: &mut Sim) {
-    use starling_harness::register::{Op, Register, Response};
-    let call = call::<Op, Response>;
+    let call = call::<Op, starling_harness::register::Response>;
+    use starling_harness::register::{Op, Register};
 
     sim.program("db", 1..=3, |_| Program::call(db::main)).ready_on(6379);
     sim.tokio_clients(4, Op::draw, call);
@@ -54,8 +54,8 @@ mod db {
 #[starling_harness::test(seeds = 5)]
 #[rustfmt::skip]
 fn response_leads_to_another_operation(sim: &mut Sim) {
-    use starling_harness::queue::{Op, Queue, Response};
-    let call = call::<Op, Response>;
+    let call = call::<Op, starling_harness::queue::Response>;
+    use starling_harness::queue::{Op, Queue};
 
     let queue = Queue::default().with_acks(Duration::from_secs(10));
     sim.tokio_clients(4, Op::draw, call).last([Op::DRAIN]).follow(move |op, got| queue.next(op, got));
