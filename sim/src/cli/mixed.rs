@@ -112,6 +112,7 @@ fn runtime_manifest(root: &str) -> String {
          edition = \"2024\"\n\n\
          [lib]\n\
          path = \"lib.rs\"\n\n\
+         [lints]\n\n\
          [dependencies]\n\
          rand_chacha.workspace = true\n\
          today = {{ package = \"starling-runtime\", path = \"{root}/node/runtime\" }}\n"
@@ -146,8 +147,11 @@ fn workspace_of_both(earlier: &str, root: &str) -> String {
          starling-world.workspace = true\n\
          starling-sim = {{ path = \"{root}/sim\" }}\n\
          tokio.workspace = true\n\n\
+         [lints]\n\n\
          [workspace]\n\
          resolver = \"3\"\n\n\
+         [workspace.lints.cargo]\n\
+         unused_workspace_dependencies = \"allow\"\n\n\
          [workspace.package]{rest}\n"
     )
 }
