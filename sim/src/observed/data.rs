@@ -14,6 +14,8 @@ pub(crate) struct Data {
     pub(crate) replicas: Option<usize>,
     /// True if the plan changes the ring.
     pub(crate) changes_ring: bool,
+    /// True if a node has run the last release at some time.
+    pub(crate) has_two_versions: bool,
     /// True if the room for hints is far above all data of the run.
     pub(crate) has_room_to_salvage: bool,
     /// When the operator began to accept the losses of last copies; `None`: never.

@@ -61,10 +61,6 @@ pub(crate) fn check_watches(
     story: &Story<'_>,
     found: &mut Ledger,
 ) {
-    // This is unknown in runs with two versions, and the last release misses an expiry.
-    if evidence.data.fallback_replies.is_none() {
-        return;
-    }
     for watch in ops.iter().filter(|op| op.asked.waits_ns > 0 && !op.asked.listed) {
         let Some(from) = watch.context_from else { continue };
         let is_unchanged = matches!(watch.outcome, Outcome::Refused { status: Some(304) });

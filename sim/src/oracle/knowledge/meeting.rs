@@ -14,7 +14,7 @@
 //!
 //! Exemption `fallback`: A sloppy read counted a fallback's reply, or the overlap needs a sloppy
 //! write's hinted ack. A sloppy DELETE or `*` looks for hints, so it is exempt only if a hint may
-//! have been lost or the ring has changed. In runs with two versions, all sloppy requests are.
+//! have been lost or the ring has changed. In runs with two versions, it counts as a sloppy read.
 //!
 //! Exemption `sloppy-at-removed-node`: A sloppy read with R=1 took its reply from a node that had
 //! not learned of its removal. The contacted node is not a storage node throughout. Only strict
@@ -101,8 +101,10 @@ impl<'a> Replies<'a> {
 
     /// Those of the local read with which a write begins.
     pub(crate) fn before_write(evidence: &'a Evidence, op: &'a Operation, need: u8) -> Self {
-        let has_one_version = evidence.data.fallback_replies.is_some();
-        let has_hints = op.searches_fallbacks() && has_one_version;
+        // Release 0.1.2 does not ask all fallbacks.
+        let has_hints = op.searches_fallbacks()
+            && evidence.data.fallback_replies.is_some()
+            && !evidence.data.has_two_versions;
         let may_count_others = op.asked.sloppy && !has_hints;
         let exemption = if may_count_others { sloppiness(evidence, op, need) } else { None };
         Self { evidence, op, need, each: None, is_global: false, exemption, has_hints }
@@ -164,6 +166,8 @@ impl<'a> Replies<'a> {
             && acks.hinted == 0
             && evidence.rules.sync_always
             && evidence.data.fallback_replies.is_some()
+            // Release 0.1.2 answers such a read with what is left.
+            && !evidence.data.has_two_versions
             && evidence.data.losses_accepted_ns.is_some_and(|at_ns| end_ns < at_ns)
             && !evidence.disturbances.iter().any(is_replaced)
     }

@@ -131,10 +131,9 @@ fn a_watch_is_not_told_that_an_expired_value_is_unchanged() {
         ("from b ~100 @300-405 => refused 304", "no case"),
         ("@600-605 => gone \n d: get from c ~100 @700-805 => refused 304", "no case"),
     ] {
-        let mut run = observed(&format!(
+        let run = observed(&format!(
             "a: put 1 t500 @0-5 => acked \n b: get @10-15 => 1 \n c: get {watch}"
         ));
-        run.data.fallback_replies = Some(Default::default());
         assert_eq!(verdict(&run, "watched-expiry"), expected, "{watch}");
     }
 }
@@ -235,11 +234,31 @@ fn a_sloppy_delete_removes_a_hinted_value_unless_the_hint_may_be_lost() {
 }
 
 #[test]
+fn a_sloppy_delete_may_miss_a_value_only_with_two_versions_and_a_fallback() {
+    for (has_two_versions, has_counted_a_fallback, is_violation) in
+        [(true, true, false), (true, false, true), (false, true, true)]
+    {
+        let mut run = observed(
+            "a: put 1 @100-110 => acked \n b: del * sloppy @600-610 => acked \n z: final => 1",
+        );
+        run.data.has_two_versions = has_two_versions;
+        if has_counted_a_fallback {
+            let notes = run.data.fallback_replies.as_mut().unwrap();
+            notes.add(KeyIndex(0), NodeNo(1), 602 * MS, ());
+        }
+        let found = verdict(&run, "resurrection");
+        let case = (has_two_versions, has_counted_a_fallback);
+        assert_eq!(found == "violation", is_violation, "{case:?}: {found}");
+    }
+}
+
+#[test]
 fn damage_of_the_only_copy_exempts_no_read_before_the_loss_is_accepted() {
-    for (what, accepted_ms, expected) in [
-        (Effect::Damaged, 5_000, "violation"),
-        (Effect::Damaged, 605, "data-lost"),
-        (Effect::SilentLoss, 5_000, "data-lost"),
+    for (what, accepted_ms, has_two_versions, expected) in [
+        (Effect::Damaged, 5_000, false, "violation"),
+        (Effect::Damaged, 5_000, true, "data-lost"),
+        (Effect::Damaged, 605, false, "data-lost"),
+        (Effect::SilentLoss, 5_000, false, "data-lost"),
     ] {
         let mut run = observed("a: put 1 w1 @100-110 => acked \n b: get r1 @600-610 => none");
         run.history.keys[0].homes.truncate(1);
@@ -248,6 +267,7 @@ fn damage_of_the_only_copy_exempts_no_read_before_the_loss_is_accepted() {
         }
         run.disturbances.push(during(100, 220, what.on(node(1))));
         run.data.losses_accepted_ns = Some(accepted_ms * MS);
+        run.data.has_two_versions = has_two_versions;
         assert_eq!(verdict(&run, "stale-read"), expected, "{what:?}, accepted at {accepted_ms} ms");
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use starling_world::trace::{Event, Trace};
 
-use crate::events::{LossesAccepted, Words, match_event, node, world};
+use crate::events::{EarlierVersion, LossesAccepted, Words, match_event, node, world};
 use crate::history::Evidence;
 use crate::history::{KeyIndex, ValueId};
 use crate::machine::NodeNo;
@@ -24,6 +24,7 @@ pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {
             factors.fold(plan.settings.replicas, u32::min).min(plan.owners().len() as u32) as usize,
         ),
         changes_ring: !plan.changes.is_empty(),
+        has_two_versions: trace.events().any(|event| event.kind == EarlierVersion::NAME),
         clocks: vec![Clock::default(); plan.nodes.len()],
         has_room_to_salvage: plan.settings.hint_bytes_max.is_none(),
         ..Data::default()
