@@ -80,6 +80,9 @@ impl LoadedNodes {
         let has_dead_node = matches!(self.plan.experiment, Experiment::Sickness { .. });
         if self.plan.load.w < 3 || !has_dead_node {
             config.hints.bytes_max = 8 * BUFFER_BYTES;
+        } else {
+            // Its third ack can come only from a fallback.
+            config.replication.sloppy = true;
         }
         config.storage.memtable_bytes = BUFFER_BYTES;
         config.storage.table_bytes = BUFFER_BYTES;
