@@ -1,6 +1,7 @@
 //! Evidence about clocks and damaged data.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use crate::history::{KeyIndex, Operation, ValueId};
 use crate::machine::NodeNo;
@@ -14,8 +15,8 @@ pub(crate) struct Data {
     pub(crate) replicas: Option<usize>,
     /// True if the plan changes the ring.
     pub(crate) changes_ring: bool,
-    /// True if a node has run the last release at some time.
-    pub(crate) has_two_versions: bool,
+    /// When each node ran the last release, in a run with two versions.
+    pub(crate) last_release: BTreeMap<NodeNo, Vec<Range<u64>>>,
     /// True if the room for hints is far above all data of the run.
     pub(crate) has_room_to_salvage: bool,
     /// When the operator began to accept the losses of last copies; `None`: never.
@@ -30,6 +31,14 @@ pub(crate) struct Data {
     pub(crate) renewals: Option<Notes<Option<ValueId>>>,
     /// The writes of each key, in the order of their minting. Empty: unknown.
     pub(crate) spread: BTreeMap<KeyIndex, Vec<Spread>>,
+}
+
+impl Data {
+    /// True if `node` ran the last release at some time from `from_ns` to `to_ns`.
+    pub(crate) fn ran_last_release(&self, node: NodeNo, from_ns: u64, to_ns: u64) -> bool {
+        let mut periods = self.last_release.get(&node).into_iter().flatten();
+        periods.any(|period| period.start <= to_ns && from_ns < period.end)
+    }
 }
 
 /// One write, and the replicas that it has reached, whether or not its response counted them.

@@ -14,7 +14,7 @@
 //!
 //! Exemption `fallback`: A sloppy read counted a fallback's reply, or the overlap needs a sloppy
 //! write's hinted ack. A sloppy DELETE or `*` looks for hints, so it is exempt only if a hint may
-//! have been lost or the ring has changed. In runs with two versions, it counts as a sloppy read.
+//! have been lost or the ring has changed. At a node of 0.1.2, it counts as a sloppy read.
 //!
 //! Exemption `sloppy-at-removed-node`: A sloppy read with R=1 took its reply from a node that had
 //! not learned of its removal. The contacted node is not a storage node throughout. Only strict
@@ -102,9 +102,9 @@ impl<'a> Replies<'a> {
     /// Those of the local read with which a write begins.
     pub(crate) fn before_write(evidence: &'a Evidence, op: &'a Operation, need: u8) -> Self {
         // Release 0.1.2 does not ask all fallbacks.
-        let has_hints = op.searches_fallbacks()
-            && evidence.data.fallback_replies.is_some()
-            && !evidence.data.has_two_versions;
+        let is_old = evidence.data.ran_last_release(op.node, op.start_ns, effective_until(op));
+        let has_hints =
+            op.searches_fallbacks() && evidence.data.fallback_replies.is_some() && !is_old;
         let may_count_others = op.asked.sloppy && !has_hints;
         let exemption = if may_count_others { sloppiness(evidence, op, need) } else { None };
         Self { evidence, op, need, each: None, is_global: false, exemption, has_hints }
@@ -126,7 +126,7 @@ impl<'a> Replies<'a> {
             return None;
         }
         let overlap = Some(self.overlap(write, acks)).filter(|overlap| *overlap > 0)?;
-        if self.would_fail_for_a_loss(acks) {
+        if self.would_fail_for_a_loss(write, acks) {
             return Some(Promise { exemption: self.exemption });
         }
         let disaster = disaster::exemption(self.evidence, write.start_ns, effective_until(self.op));
@@ -153,7 +153,7 @@ impl<'a> Replies<'a> {
 
     /// True if the write is on the only replica, which has lost nothing but to damaged tables, and
     /// no operator has accepted that. The replica must then refuse a read that would miss it.
-    fn would_fail_for_a_loss(self, acks: &Acks) -> bool {
+    fn would_fail_for_a_loss(self, write: &Operation, acks: &Acks) -> bool {
         let Self { evidence, op, .. } = self;
         let end_ns = effective_until(op);
         let is_replaced = |d: &Disturbance| {
@@ -162,12 +162,14 @@ impl<'a> Replies<'a> {
         let is_sole_copy = op.asked.n == 1
             && !evidence.data.changes_ring
             && evidence.datacenters.windows(2).all(|pair| pair[0] == pair[1]);
+        // Release 0.1.2 goes on with what is left, and keeps no record of the loss.
+        let homes = &evidence.history.keys[op.key.0 as usize].homes;
+        let was_old = |home: &NodeNo| evidence.data.ran_last_release(*home, write.start_ns, end_ns);
         is_sole_copy
             && acks.hinted == 0
             && evidence.rules.sync_always
             && evidence.data.fallback_replies.is_some()
-            // Release 0.1.2 answers such a read with what is left.
-            && !evidence.data.has_two_versions
+            && !homes.iter().any(was_old)
             && evidence.data.losses_accepted_ns.is_some_and(|at_ns| end_ns < at_ns)
             && !evidence.disturbances.iter().any(is_replaced)
     }

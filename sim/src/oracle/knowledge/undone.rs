@@ -7,7 +7,8 @@
 //!
 //! Exemption `data-lost`: Damage after the write began, a rollback to before it, or a node's
 //! removal undid the acks. Once a node has a ring with a lower N, a write may be on fewer than W
-//! disks. With N=1, a damaged table exempts no read before the operator accepts the loss.
+//! disks. With N=1, a damaged table exempts no read before the operator accepts the loss, unless
+//! its node ran 0.1.2 after the write.
 //!
 //! Exemption `no-room-to-salvage`: Earlier damage undid the acks. The node found it while its hint
 //! store was full, at a limit that the plan lowers.

@@ -234,31 +234,33 @@ fn a_sloppy_delete_removes_a_hinted_value_unless_the_hint_may_be_lost() {
 }
 
 #[test]
-fn a_sloppy_delete_may_miss_a_value_only_with_two_versions_and_a_fallback() {
-    for (has_two_versions, has_counted_a_fallback, is_violation) in
-        [(true, true, false), (true, false, true), (false, true, true)]
+fn a_sloppy_delete_may_miss_a_value_only_at_an_old_node_that_counted_a_fallback() {
+    for (old, until_ms, has_counted_a_fallback, is_violation) in
+        [(1, 700, true, false), (1, 700, false, true), (1, 590, true, true), (2, 700, true, true)]
     {
         let mut run = observed(
             "a: put 1 @100-110 => acked \n b: del * sloppy @600-610 => acked \n z: final => 1",
         );
-        run.data.has_two_versions = has_two_versions;
+        run.data.last_release.entry(NodeNo(old)).or_default().push(0..until_ms * MS);
         if has_counted_a_fallback {
             let notes = run.data.fallback_replies.as_mut().unwrap();
             notes.add(KeyIndex(0), NodeNo(1), 602 * MS, ());
         }
         let found = verdict(&run, "resurrection");
-        let case = (has_two_versions, has_counted_a_fallback);
+        let case = (old, until_ms, has_counted_a_fallback);
         assert_eq!(found == "violation", is_violation, "{case:?}: {found}");
     }
 }
 
 #[test]
 fn damage_of_the_only_copy_exempts_no_read_before_the_loss_is_accepted() {
-    for (what, accepted_ms, has_two_versions, expected) in [
-        (Effect::Damaged, 5_000, false, "violation"),
-        (Effect::Damaged, 5_000, true, "data-lost"),
-        (Effect::Damaged, 605, false, "data-lost"),
-        (Effect::SilentLoss, 5_000, false, "data-lost"),
+    for (what, accepted_ms, old, expected) in [
+        (Effect::Damaged, 5_000, None, "violation"),
+        (Effect::Damaged, 5_000, Some((1, 300)), "data-lost"),
+        (Effect::Damaged, 5_000, Some((1, 90)), "violation"),
+        (Effect::Damaged, 5_000, Some((2, 700)), "violation"),
+        (Effect::Damaged, 605, None, "data-lost"),
+        (Effect::SilentLoss, 5_000, None, "data-lost"),
     ] {
         let mut run = observed("a: put 1 w1 @100-110 => acked \n b: get r1 @600-610 => none");
         run.history.keys[0].homes.truncate(1);
@@ -267,7 +269,9 @@ fn damage_of_the_only_copy_exempts_no_read_before_the_loss_is_accepted() {
         }
         run.disturbances.push(during(100, 220, what.on(node(1))));
         run.data.losses_accepted_ns = Some(accepted_ms * MS);
-        run.data.has_two_versions = has_two_versions;
+        if let Some((old, until_ms)) = old {
+            run.data.last_release.entry(NodeNo(old)).or_default().push(0..until_ms * MS);
+        }
         assert_eq!(verdict(&run, "stale-read"), expected, "{what:?}, accepted at {accepted_ms} ms");
     }
 }

@@ -24,7 +24,6 @@ pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {
             factors.fold(plan.settings.replicas, u32::min).min(plan.owners().len() as u32) as usize,
         ),
         changes_ring: !plan.changes.is_empty(),
-        has_two_versions: trace.events().any(|event| event.kind == EarlierVersion::NAME),
         clocks: vec![Clock::default(); plan.nodes.len()],
         has_room_to_salvage: plan.settings.hint_bytes_max.is_none(),
         ..Data::default()
@@ -45,6 +44,15 @@ pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {
         match_event!(event.packed(), {
             world::ClockStep { ms } => clock.step(at_ns, ms),
             world::ClockDrift { ppm } => clock.drift(at_ns, ppm),
+            world::ProcessStart => {
+                let last = data.last_release.get_mut(&node).and_then(|all| all.last_mut());
+                if let Some(period) = last {
+                    period.end = period.end.min(at_ns);
+                }
+            },
+            EarlierVersion => {
+                data.last_release.entry(node).or_default().push(at_ns..u64::MAX);
+            },
             node::FallbackReplied { key } => {
                 let keys = words.sharing.get(&key.0).into_iter().flatten();
                 keys.for_each(|key| fallback_replies.add(*key, node, at_ns, ()));
