@@ -27,7 +27,7 @@ fn workspace() -> TempDir {
     write("check/src/lib.rs", "");
     write("service/src/main.rs", "fn main() {}");
     write("sim/src/main.rs", "fn main() {}");
-    write("sim/.cargo/config.toml", include_str!("../../.cargo/config.toml"));
+    write("sim/.cargo/config.toml", include_str!("../../store/.cargo/config.toml"));
     top
 }
 

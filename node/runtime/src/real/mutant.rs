@@ -5,7 +5,7 @@
 ///
 /// If you read a line with a mutant, leave the mutant out: `a && !mutant("…")` means `a`. If you
 /// change such a line, keep the mutant if it is easy. If not, remove it here and in
-/// `sim/src/mutants/list.rs`. A test compares the two.
+/// `sim/store/src/mutants/list.rs`. A test compares the two.
 #[inline(always)]
 pub const fn mutant(_name: &'static str) -> bool {
     false

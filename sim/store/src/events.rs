@@ -1,0 +1,127 @@
+//! The lists of typed events, so that a sweep shows which never happened, and what the numbers in
+//! events stand for. The lists follow from the declarations of the events.
+
+pub mod clients;
+pub mod operator;
+
+use std::collections::BTreeMap;
+
+use starling::domain::key::Key;
+use starling_events::{Names, Role};
+
+use crate::history::{KeyIndex, KeyInfo};
+use crate::machine::NodeNo;
+use crate::plan::ClusterPlan;
+
+pub(crate) use starling::domain::event as node;
+pub(crate) use starling_events::{match_event, world};
+#[cfg(madsim)]
+pub(crate) use {clients::*, operator::*};
+
+/// Every event of the node that a sweep counts, sorted.
+pub const NODE: &[&str] =
+    Names::of(&node::ALL, &[Role::Trigger, Role::Counted]).sorted().as_slice();
+
+/// The events of the node to which seeds tie faults, sorted.
+pub(crate) const TRIGGERS: &[&str] = Names::of(&node::ALL, &[Role::Trigger]).sorted().as_slice();
+
+/// The steps of a node that only the oracle reads: no fault is tied to them, and no sweep counts
+/// them. Sorted.
+pub const STEPS: &[&str] = Names::of(&node::ALL, &[Role::Step]).sorted().as_slice();
+
+/// What a node notes only if it looks at its work again and finds it wrong. Sorted.
+pub(crate) const SECOND_LOOKS: &[&str] =
+    Names::of(&node::ALL, &[Role::SelfCheck]).sorted().as_slice();
+
+/// The rare paths of the node, which a plan can switch on: each is an event too. New ones are last.
+pub(crate) const RARE: &[&str] = Names::of(&node::ALL, &[Role::Rare]).as_slice();
+
+/// Events of clients that do what clients seldom do.
+pub const CLIENTS: &[&str] = Names::of(&[clients::ALL], &[Role::Counted]).as_slice();
+
+/// Events that show what only some plans have: access tokens, commands and large clusters.
+pub(crate) const EXTRAS: &[&str] = Names::of(&[operator::ALL], &[Role::Counted]).as_slice();
+
+/// What the oracle counts and does not accuse.
+pub(crate) const ORACLE: &[&str] = &["false_sibling", "timed_answer"];
+
+/// The event that marks the situation for which a plan of an earlier release guards `event`.
+pub(crate) fn present_name(event: String) -> String {
+    match event.as_str() {
+        operator::SkippedRingChange::NAME | operator::SkippedFinalRingCheck::NAME => {
+            operator::DisasterRecovered::NAME.to_owned()
+        }
+        operator::SkippedMisledStart::NAME => operator::NeighborArrived::NAME.to_owned(),
+        _ => event,
+    }
+}
+
+/// All events of a run: those of nodes, of the world, of clients and of the operator.
+#[cfg(any(madsim, test))]
+pub(crate) fn all() -> impl Iterator<Item = &'static starling_events::Kind> {
+    node::ALL.into_iter().chain(world::ALL).chain([clients::ALL, operator::ALL]).flatten()
+}
+
+/// The nodes and keys that words in events stand for. An event names a member by the first word of
+/// its name's murmur3, and a key by its token or, if it must be told from others with the same
+/// token, by its own [word](Key::word).
+#[derive(Debug)]
+pub struct Words {
+    /// The node with each word.
+    pub nodes: BTreeMap<u64, NodeNo>,
+    /// The first key with each token.
+    pub keys: BTreeMap<u64, KeyIndex>,
+    /// All keys with each token.
+    pub sharing: BTreeMap<u64, Vec<KeyIndex>>,
+    /// The key with each word of its own.
+    pub own: BTreeMap<u64, KeyIndex>,
+}
+
+impl Words {
+    /// The words of the nodes of `plan` and of `keys`.
+    pub(crate) fn of(plan: &ClusterPlan, keys: &[KeyInfo]) -> Self {
+        let word = |node: NodeNo| node::Member::named(&node.to_string()).0;
+        let nodes = plan.node_numbers().into_iter().map(|n| (word(n), n)).collect();
+        let (mut tokens, mut own) = (BTreeMap::new(), BTreeMap::new());
+        let mut sharing: BTreeMap<u64, Vec<KeyIndex>> = BTreeMap::new();
+        for (place, info) in keys.iter().enumerate() {
+            let (bucket, name) = info.name.split_once('/').unwrap_or_default();
+            if let Ok(key) = Key::new(bucket, name) {
+                own.insert(key.word(), KeyIndex(place as u32));
+                tokens.entry(key.token().0).or_insert(KeyIndex(place as u32));
+                sharing.entry(key.token().0).or_default().push(KeyIndex(place as u32));
+            }
+        }
+        Self { nodes, keys: tokens, sharing, own }
+    }
+
+    /// The key that a number stands for, be it a token or a word.
+    pub fn key(&self, number: u64) -> Option<KeyIndex> {
+        self.own.get(&number).or(self.keys.get(&number)).copied()
+    }
+}
+
+/// The folders whose code has mutants, from this crate's folder.
+#[cfg(test)]
+pub(crate) const NODE_SOURCES: [&str; 4] =
+    ["../../node/domain/src", "../../node/rpc/src", "../../node/storage/src", "../../node/src"];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::dice::fnv1a_bytes;
+
+    #[test]
+    fn no_two_events_have_one_name() {
+        let mut names = std::collections::BTreeSet::new();
+        all().for_each(|kind| assert!(names.insert(kind.name), "{}", kind.name));
+        assert!([NODE, STEPS, SECOND_LOOKS].iter().all(|list| list.is_sorted()));
+    }
+
+    #[test]
+    fn lists_from_which_seeds_draw_stay_as_they_are() {
+        let hashes = [TRIGGERS, &RARE[..19]].map(|list| fnv1a_bytes(list.join(" ").as_bytes()));
+        let advice = "plans change: declare a new event as `Counted`, and a new rare path last";
+        assert_eq!(hashes, [0xa765_72d1_0e26_9628, 0x5879_fa96_dd5a_992f], "{advice}");
+    }
+}
