@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use starling::domain::key::Key;
 use starling_events::{Names, Role};
 
-use crate::history::{KeyIndex, KeyInfo};
+use crate::evidence::{KeyIndex, KeyInfo};
 use crate::machine::NodeNo;
 use crate::plan::ClusterPlan;
 

@@ -14,7 +14,7 @@
 //! | [`events`] | the events that the node is known to note |
 //! | `coverage` | which events of nodes met in many runs, and which never did |
 //! | [`mutants`] | the bugs that are planted in the node, to measure what runs find |
-//! | [`history`] | what clients saw, as plain data |
+//! | [`evidence`] | what clients saw and nodes did, as plain data |
 //! | `oracle` | what must hold, judged from the evidence alone |
 //! | `import` | plans from what nodes recorded in production |
 //! | `report` | what one run measures |
@@ -36,13 +36,12 @@ mod coverage;
 #[cfg(madsim)]
 pub mod crash;
 pub mod events;
-pub mod history;
+pub mod evidence;
 mod import;
 #[cfg(madsim)]
 mod load;
 pub mod measure;
 pub mod mutants;
-mod observed;
 mod oracle;
 #[cfg(any(madsim, test))]
 mod page;

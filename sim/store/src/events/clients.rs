@@ -1,6 +1,6 @@
 //! The events of clients.
 
-use crate::history::OpId;
+use crate::evidence::OpId;
 use crate::machine::NodeNo;
 
 starling_events::fields! { OpId: Number, |op| op.0.into(), |n| OpId(n as u32); }

@@ -17,7 +17,7 @@ use std::fmt::Write as _;
 
 use serde::{Deserialize, Serialize};
 
-use crate::history::{
+use crate::evidence::{
     Belief, Disturbance, Effect, Ending, Evidence, Fault, Health, Membership, Process, Target,
 };
 

@@ -12,10 +12,10 @@
 
 use super::story::seconds;
 use super::{Check, Invariant, Ledger};
-use crate::history::Effect;
-use crate::history::Evidence;
+use crate::evidence::Effect;
+use crate::evidence::Evidence;
+use crate::evidence::operator::{Probe, Purpose, Token};
 use crate::machine::NodeNo;
-use crate::observed::operator::{Probe, Purpose, Token};
 use crate::plan::access::{Access, Edit};
 
 /// An invalid access token gets 401, one without the right gets 403, and any other gets neither.

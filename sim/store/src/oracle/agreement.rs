@@ -32,8 +32,8 @@ use std::collections::BTreeMap;
 use super::knowledge::disaster;
 use super::knowledge::old_ring::{LEARNED_NS, is_unaware, was_calm};
 use super::steps::first_of;
-use crate::history::Evidence;
-use crate::history::{Cleared, Health, Held, Listed, Membership, RingTaken, Rings, View};
+use crate::evidence::Evidence;
+use crate::evidence::{Cleared, Health, Held, Listed, Membership, RingTaken, Rings, View};
 use crate::oracle::{Check, Invariant, Ledger};
 
 /// After healing, each node has the same members and ring as the others.

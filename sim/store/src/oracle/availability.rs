@@ -3,7 +3,7 @@
 //! **Cases:** the requests that a [`Deadline`] marks, and whose timeouts allow for it. Each
 //! operation of a batch is one. A listing is one, however many keys it covers. A run without a
 //! contract also has the requests before which nothing was wrong for
-//! [`Rules::recovery_ns`](crate::history::Rules::recovery_ns).
+//! [`Rules::recovery_ns`](crate::evidence::Rules::recovery_ns).
 //!
 //! **Violation:** a 5xx, a 408, a 429, a broken or refused connection, a client's timeout, or a
 //! late response. Requests wait for each other, so each also gets the time of those that ran with
@@ -27,8 +27,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::placement::{Placement, Site, counts, datacenter, quorums};
 use super::story::{Story, answer, request, seconds};
 use super::{Check, Invariant, Ledger};
-use crate::history::Evidence;
-use crate::history::{Disturbance, Effect, Kind, Operation, Outcome};
+use crate::evidence::Evidence;
+use crate::evidence::{Disturbance, Effect, Kind, Operation, Outcome};
 use crate::machine::NodeNo;
 use crate::plan::Level;
 use crate::plan::deadlines::Deadline;

@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 
 use super::story::seconds;
-use crate::history::Evidence;
-use crate::history::Sample;
-use crate::observed::Leftover;
+use crate::evidence::Evidence;
+use crate::evidence::Leftover;
+use crate::evidence::Sample;
 use crate::oracle::{Check, Invariant, Ledger};
 
 /// Each sample of a gauge is within its limit.

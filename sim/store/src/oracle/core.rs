@@ -1,7 +1,7 @@
 //! A healthy core makes progress while other nodes stay out, and these catch up afterwards.
 //!
 //! **Violation:** the harness saw something undone after its bound. That is the time in the manual
-//! plus the [grace](crate::observed::contract::grace_ns), which the plan fixes before the run.
+//! plus the [grace](crate::evidence::contract::grace_ns), which the plan fixes before the run.
 //!
 //! Exemption `ring-change`: The ring is open or changes meanwhile. It cannot close without all
 //! storage nodes. During the outages, `hint-time` is also exempt if hints from before a ring change
@@ -19,12 +19,12 @@
 use super::steps::first_of;
 use super::story::seconds;
 use super::{Check, Invariant, Ledger};
-use crate::history::Effect;
-use crate::history::Evidence;
-use crate::observed::core::{Awaited, Core, Missed, Wait};
-use crate::observed::network::Incident;
-use crate::observed::protocol::{Note, Noted};
-use crate::observed::registers::RegisterStep;
+use crate::evidence::Effect;
+use crate::evidence::Evidence;
+use crate::evidence::core::{Awaited, Core, Missed, Wait};
+use crate::evidence::network::Incident;
+use crate::evidence::protocol::{Note, Noted};
+use crate::evidence::registers::RegisterStep;
 
 /// The healthy core serves each request whose quorum it has, after at most 2 s of retries.
 ///

@@ -46,12 +46,12 @@ mod outages;
 use std::collections::BTreeSet;
 
 use super::story::seconds;
-use crate::history::Evidence;
-use crate::history::{
+use crate::evidence::Evidence;
+use crate::evidence::core::Core;
+use crate::evidence::{
     Belief, Disturbance, Effect, Ending, Fault, Health, Membership, Process, Target,
 };
 use crate::machine::{Machine, NodeNo};
-use crate::observed::core::Core;
 use crate::oracle::{Check, Invariant, Ledger};
 
 /// The other nodes mark a silent node down within the detection bound.

@@ -32,11 +32,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::steps::{first_of, recovered_ns};
 use super::story::seconds;
-use crate::history::Evidence;
-use crate::history::{Effect, Fault, HintChange, HintNote, Hints, KeyIndex, Target};
+use crate::evidence::Evidence;
+use crate::evidence::calm::after_running;
+use crate::evidence::protocol::Noted;
+use crate::evidence::{Effect, Fault, HintChange, HintNote, Hints, KeyIndex, Target};
 use crate::machine::{Machine, NodeNo};
-use crate::observed::calm::after_running;
-use crate::observed::protocol::Noted;
 use crate::oracle::{Check, Invariant, Ledger};
 
 /// No hint is left after healing.

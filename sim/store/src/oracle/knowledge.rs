@@ -16,7 +16,7 @@
 //! ```
 //!
 //! - The token of an acked write covers that write and what its request's token covered.
-//! - A write that replaces all that is there ([`Asked::reads`](crate::history::Asked::reads)) takes
+//! - A write that replaces all that is there ([`Asked::reads`](crate::evidence::Asked::reads)) takes
 //!   the token of a read that its node does first. The token surely covers
 //!   each write that was acked before and that the read cannot miss ([`meeting`]), but no
 //!   delete that a node has collected. It may cover whatever began before the request ended; a
@@ -64,8 +64,8 @@ pub(super) mod undone;
 
 use std::collections::BTreeMap;
 
-use crate::history::Evidence;
-use crate::history::{Got, History, KeyIndex, Kind, OpId, Operation, Outcome, ValueId};
+use crate::evidence::Evidence;
+use crate::evidence::{Got, History, KeyIndex, Kind, OpId, Operation, Outcome, ValueId};
 use bits::Bits;
 use clocks::{Clocks, Span};
 use majority_time::MajorityTime;

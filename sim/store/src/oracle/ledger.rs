@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use super::Invariant;
-use crate::history::{KeyIndex, OpId};
+use crate::evidence::{KeyIndex, OpId};
 
 /// One check of an invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

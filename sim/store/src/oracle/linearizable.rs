@@ -32,11 +32,11 @@ use starling_harness::{Call, Check as _, Model, Outcome, linearizable};
 use super::knowledge::old_image::is_unrecognized;
 use super::story::seconds;
 use super::{Check, Invariant, Ledger, Violation};
-use crate::history::Evidence;
-use crate::history::{Effect, Target};
+use crate::evidence::Evidence;
+use crate::evidence::protocol::Noted;
+use crate::evidence::registers::{Asked, Got, If, RegisterStep, Request, Version};
+use crate::evidence::{Effect, Target};
 use crate::machine::{Machine, NodeNo};
-use crate::observed::protocol::Noted;
-use crate::observed::registers::{Asked, Got, If, RegisterStep, Request, Version};
 use register_expiry::Lifetimes;
 
 /// One order of a key's requests explains all their responses.
@@ -311,9 +311,9 @@ pub(super) fn report(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::Disturbance;
+    use crate::evidence::Disturbance;
+    use crate::evidence::protocol::Note;
     use crate::machine::ClientNo;
-    use crate::observed::protocol::Note;
 
     const SECOND: u64 = 1_000_000_000;
 

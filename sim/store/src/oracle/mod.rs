@@ -32,12 +32,12 @@
 //! with what the harness did to machines and links.
 //!
 //! What it assumes: one request makes at most one write. (A node that forwards a request twice
-//! breaks that, and is rightly accused.) Home replicas may move; `history` tells where they may
-//! have been.
+//! breaks that, and is rightly accused.) Home replicas may move; `evidence` tells where they
+//! may have been.
 
 use std::collections::BTreeMap;
 
-use crate::history::{Evidence, KeyIndex, Operation};
+use crate::evidence::{Evidence, KeyIndex, Operation};
 
 mod access;
 mod agreement;

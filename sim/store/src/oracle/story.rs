@@ -12,7 +12,7 @@ use std::fmt::Write as _;
 
 use super::knowledge::Item;
 use super::{Check, Violation};
-use crate::history::{Evidence, Flaw, Got, KeyIndex, Kind, OpId, Operation, Outcome, ValueId};
+use crate::evidence::{Evidence, Flaw, Got, KeyIndex, Kind, OpId, Operation, Outcome, ValueId};
 
 /// The most lines of a story.
 const LINES_MAX: usize = 40;

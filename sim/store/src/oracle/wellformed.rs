@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::history::{Evidence, FinalState, Kind, OpId, Operation, Outcome, ValueId};
+use crate::evidence::{Evidence, FinalState, Kind, OpId, Operation, Outcome, ValueId};
 
 /// The harness recorded something impossible. Nothing was judged. Repair the harness.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

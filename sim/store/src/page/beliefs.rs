@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::history::{Belief, Disturbance, Effect, Target};
+use crate::evidence::{Belief, Disturbance, Effect, Target};
 use crate::machine::{Machine, NodeNo};
 
 use super::names::Names;

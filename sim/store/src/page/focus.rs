@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use starling_harness::page::split;
 use starling_harness::report::Finding;
 
-use crate::history::{KeyIndex, Kind, OpId, Operation, Outcome};
+use crate::evidence::{KeyIndex, Kind, OpId, Operation, Outcome};
 
 use super::Event;
 use super::copies::last_held;

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::events::world::{self, Label};
 use crate::events::{clients, match_event, node};
-use crate::history::{Kind, OpId, Operation, Outcome};
+use crate::evidence::{Kind, OpId, Operation, Outcome};
 use crate::oracle::{answer, request};
 
 use super::Event;

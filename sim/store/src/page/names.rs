@@ -8,7 +8,7 @@ pub(super) use starling_harness::page::list;
 
 use crate::events::Words;
 use crate::events::node::{ValueMinted, Word, WriteMinted};
-use crate::history::{KeyIndex, Kind, OpId, Operation, ValueId};
+use crate::evidence::{KeyIndex, Kind, OpId, Operation, ValueId};
 use crate::machine::NodeNo;
 use crate::plan::ClusterPlan;
 

@@ -2,7 +2,7 @@
 
 use starling_harness::plan::Cause;
 
-use crate::history::KeyIndex;
+use crate::evidence::KeyIndex;
 use crate::plan::{Action, ClusterPlan, Level, NEVER_MS, Operation, StoreFault};
 
 use super::names::Names;

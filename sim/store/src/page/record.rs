@@ -3,7 +3,7 @@
 use serde_json::Value;
 use starling_harness::page::Event;
 
-use crate::history::{Evidence, ValueId};
+use crate::evidence::{Evidence, ValueId};
 
 /// A finished run. One that ended early leaves the default.
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@ use starling::domain::key::Key;
 use starling_harness::page::{Event, PAGE_BYTES_MAX, Page};
 use starling_harness::report::{Finding, Report, Verdict};
 
-use crate::history::{
+use crate::evidence::{
     Asked, Evidence, History, KeyIndex, KeyInfo, Kind, OpId, Operation, Outcome, ValueId,
 };
 use crate::machine::{ClientNo, NodeNo};

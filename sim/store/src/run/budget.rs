@@ -9,8 +9,8 @@ use std::time::Duration;
 
 pub(super) use starling_harness::run::READY_MS;
 
-use crate::history::{Hints, HintsLeft, Membership, Rules, View};
-use crate::observed::contract::GRACE_NS;
+use crate::evidence::contract::GRACE_NS;
+use crate::evidence::{Hints, HintsLeft, Membership, Rules, View};
 use crate::plan::{ClientPlan, ClusterPlan, Link, Links, Settings, StoreFault};
 
 /// The longest time from an ack to its fsync with `sync: interval`.

@@ -24,7 +24,7 @@ use starling_world::process::MachineId;
 use starling_world::{machine, task, time};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::history::{Disturbance, Effect, HintsLeft, Sample, View};
+use crate::evidence::{Disturbance, Effect, HintsLeft, Sample, View};
 use crate::machine::NodeNo;
 use crate::plan::ClusterPlan;
 

@@ -37,10 +37,10 @@ use super::budget;
 use super::cluster::Cluster;
 use super::cluster::nodes::Question;
 use crate::events::world;
-use crate::history::Ring;
+use crate::evidence::Ring;
+use crate::evidence::contract::{GRACE_NS, grace_ns};
+use crate::evidence::core::{Awaited, Core, Wait};
 use crate::machine::NodeNo;
-use crate::observed::contract::{GRACE_NS, grace_ns};
-use crate::observed::core::{Awaited, Core, Wait};
 use crate::plan::outage::How;
 
 /// The bucket of the phase's keys.

@@ -13,7 +13,7 @@ use starling_world::{machine, time, trace};
 use tokio::sync::oneshot;
 
 use crate::events;
-use crate::history::{
+use crate::evidence::{
     FinalState, Got, Health, HintsLeft, KeyIndex, KeyInfo, OpId, Outcome, ReplicaCopy, Unrepaired,
     View,
 };
@@ -454,7 +454,7 @@ fn finals(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::Listed;
+    use crate::evidence::Listed;
     use crate::machine::NodeNo;
 
     #[test]

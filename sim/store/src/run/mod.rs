@@ -58,7 +58,7 @@ use starling_world::trace::{Event, Trace};
 
 use crate::coverage;
 use crate::events;
-use crate::history::{Evidence, Kind, Outcome, ValueId};
+use crate::evidence::{Evidence, Kind, Outcome, ValueId};
 use crate::machine::NodeNo;
 use crate::measure::quality::Quality;
 
@@ -83,9 +83,9 @@ pub mod interface {
     pub use super::cluster::mixed::{Boot, Start};
     pub use super::cluster::nodes::{Gauge, Owners, Question, Trees};
     pub use super::evidence::exits::{CANNOT_START, Exit};
-    pub use crate::history::{Health, Listed, Ring, View};
+    pub use crate::evidence::operator::Placement;
+    pub use crate::evidence::{Health, Listed, Ring, View};
     pub use crate::machine::NodeNo;
-    pub use crate::observed::operator::Placement;
 }
 
 /// Configuration of a simulated node, with the defaults of production. Its clients need no access

@@ -27,7 +27,7 @@ use super::cluster::Cluster;
 use super::cluster::node::Starling;
 use super::{Finished, Keeping, execute, lock};
 use crate::events::world;
-pub use crate::history::Health;
+pub use crate::evidence::Health;
 use crate::mutants;
 use crate::plan::ClusterPlan;
 

@@ -19,13 +19,13 @@ use super::heal::{self, Healed};
 use super::operator::ring::Changes;
 use super::{Driven, budget, core, extras};
 use crate::events;
-use crate::history::{Evidence, Ring, Rings};
+use crate::evidence::Leftover;
+use crate::evidence::contract::Terms;
+use crate::evidence::core::Core;
+use crate::evidence::{Evidence, Ring, Rings};
 use crate::machine::ClientNo;
-use crate::observed::Leftover;
-use crate::observed::contract::Terms;
-use crate::observed::core::Core;
 
-use crate::observed::operator::BucketProbe;
+use crate::evidence::operator::BucketProbe;
 use crate::plan::ClusterPlan;
 
 /// The state of a run between its phases.
@@ -44,7 +44,7 @@ pub(super) struct Workload {
     unfinished: Vec<String>,
     terms: Terms,
     core: Option<Core>,
-    crowd: Vec<crate::observed::crowd::Request>,
+    crowd: Vec<crate::evidence::crowd::Request>,
     healed: Healed,
     leftovers: Vec<Leftover>,
     rings: Vec<Ring>,

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::history::Evidence;
+use crate::evidence::Evidence;
+use crate::evidence::protocol::{Note, Noted};
 use crate::machine::NodeNo;
-use crate::observed::protocol::{Note, Noted};
 use crate::oracle::steps::require;
 use crate::oracle::{Check, Invariant, Ledger};
 

@@ -3,7 +3,7 @@
 //! A cluster whose seeds can lead to the other one has a configured id. Two nodes without ids are
 //! kept apart, which a sweep counts as the skipped step `contact_without_id`.
 
-use crate::history::Evidence;
+use crate::evidence::Evidence;
 use crate::oracle::story::seconds;
 use crate::oracle::{Check, Invariant, Ledger};
 

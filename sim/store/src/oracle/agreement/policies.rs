@@ -12,10 +12,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::history::Evidence;
-use crate::history::{Effect, Target};
+use crate::evidence::Evidence;
+use crate::evidence::policies::{Request, What};
+use crate::evidence::{Effect, Target};
 use crate::machine::{Machine, NodeNo};
-use crate::observed::policies::{Request, What};
 use crate::oracle::knowledge::disaster;
 use crate::oracle::story::seconds;
 use crate::oracle::{Check, Invariant, Ledger, Violation};
@@ -152,7 +152,7 @@ mod tests {
     use super::Conflicts::{Linearizable, Lww, Siblings};
     use super::What::*;
     use super::*;
-    use crate::observed::policies::Policies;
+    use crate::evidence::policies::Policies;
 
     #[test]
     fn only_a_later_loss_exempts_a_dropped_write_of_an_outdated_policy() {
@@ -164,7 +164,7 @@ mod tests {
             evidence.policies.finals = vec![(1, Ok(Linearizable))];
             evidence.policies.kept.insert((1, 1), is_kept);
             let fault = Effect::RolledBack.on(node);
-            evidence.disturbances.push(crate::history::Disturbance {
+            evidence.disturbances.push(crate::evidence::Disturbance {
                 fault,
                 start_ns: 0,
                 end_ns: lost_ns,
@@ -200,7 +200,7 @@ mod tests {
             let mut evidence = Evidence { policies, ..Evidence::default() };
             let fault = Effect::RolledBack.on(node);
             evidence.disturbances =
-                vec![crate::history::Disturbance { fault, start_ns: 0, end_ns: lost_ns }];
+                vec![crate::evidence::Disturbance { fault, start_ns: 0, end_ns: lost_ns }];
             let mut found = Ledger::default();
             check(&evidence, &mut found);
             assert_eq!(found.violations.is_empty(), passes, "{policy:?} {what:?} {lost_ns}");

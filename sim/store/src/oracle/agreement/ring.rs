@@ -12,10 +12,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::history::Evidence;
-use crate::history::{Did, Step, Vote};
+use crate::evidence::Evidence;
+use crate::evidence::protocol::Noted;
+use crate::evidence::{Did, Step, Vote};
 use crate::machine::NodeNo;
-use crate::observed::protocol::Noted;
 use crate::oracle::knowledge::disaster;
 use crate::oracle::steps::placement::{newest, ring_of};
 use crate::oracle::steps::{SECOND, faults, first_of, report, require};

@@ -9,8 +9,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::history::Evidence;
-use crate::observed::operator::{Operator, Placement};
+use crate::evidence::Evidence;
+use crate::evidence::operator::{Operator, Placement};
 use crate::oracle::{Check, Invariant, Ledger};
 
 /// The final ring has the storage nodes, weights and zones that operators asked for.

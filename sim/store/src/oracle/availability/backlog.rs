@@ -6,10 +6,10 @@
 //! Exemption `suspended`: The hint has waited for less than 8 s by the clock of its holder, or of
 //! the asked node, since that machine was suspended. A pause does not stop the clock.
 
-use crate::history::Evidence;
-use crate::history::KeyInfo;
+use crate::evidence::Evidence;
+use crate::evidence::KeyInfo;
+use crate::evidence::operator::{HintWait, Inspection};
 use crate::machine::NodeNo;
-use crate::observed::operator::{HintWait, Inspection};
 use crate::oracle::story::seconds;
 use crate::oracle::{Check, Invariant, Ledger};
 
@@ -84,7 +84,7 @@ fn is_needed(evidence: &Evidence, lagging: NodeNo, stopping: NodeNo) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::observed::operator::Suspend;
+    use crate::evidence::operator::Suspend;
 
     #[test]
     fn a_suspend_of_the_holder_or_the_asked_node_adds_only_its_own_time() {

@@ -4,8 +4,8 @@
 //! **Violation:** a request fails, a watch ends before the write or late after it, or a write takes
 //! more than a few syncs. The cluster is healed, so there are no exemptions.
 
-use crate::history::Evidence;
-use crate::observed::crowd::Request;
+use crate::evidence::Evidence;
+use crate::evidence::crowd::Request;
 use crate::oracle::story::seconds;
 use crate::oracle::{Check, Invariant, Ledger};
 

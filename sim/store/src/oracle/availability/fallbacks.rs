@@ -8,10 +8,10 @@
 //! Fallbacks are tried in turn.
 
 use super::super::story::{Story, seconds};
-use crate::history::Evidence;
-use crate::history::Written;
+use crate::evidence::Evidence;
+use crate::evidence::Written;
+use crate::evidence::protocol::Noted;
 use crate::machine::NodeNo;
-use crate::observed::protocol::Noted;
 use crate::oracle::eventual_consistency::writes::ops;
 use crate::oracle::steps::placement::{Peers, Placement, datacenter};
 use crate::oracle::steps::{SECOND, Times, delay_ns, ends_before, first_of, is_impaired};

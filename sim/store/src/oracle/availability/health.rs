@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::Evidence;
-use crate::history::{Disturbance, Effect, Operation, Target};
+use crate::evidence::Evidence;
+use crate::evidence::network::Incident;
+use crate::evidence::{Disturbance, Effect, Operation, Target};
 use crate::machine::{Machine, NodeNo};
-use crate::observed::network::Incident;
 
 const SECOND: u64 = 1_000_000_000;
 

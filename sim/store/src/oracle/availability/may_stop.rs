@@ -3,10 +3,10 @@
 //! The requests during a stop have [deadlines](super), as in any incident.
 
 use super::health::Faults;
-use crate::history::Evidence;
-use crate::history::{Disturbance, Effect, KeyInfo};
+use crate::evidence::Evidence;
+use crate::evidence::operator::MayStop;
+use crate::evidence::{Disturbance, Effect, KeyInfo};
 use crate::machine::NodeNo;
-use crate::observed::operator::MayStop;
 use crate::oracle::story::seconds;
 use crate::oracle::{Check, Invariant, Ledger};
 

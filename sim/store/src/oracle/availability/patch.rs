@@ -11,8 +11,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::history::Evidence;
-use crate::history::{Operation, Outcome};
+use crate::evidence::Evidence;
+use crate::evidence::{Operation, Outcome};
 use crate::oracle::knowledge::bits::Bits;
 use crate::oracle::knowledge::meeting::Replies;
 use crate::oracle::knowledge::{Item, KeyView};

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::history::Evidence;
-use crate::history::{Operation, Ring, RingTaken};
+use crate::evidence::Evidence;
+use crate::evidence::{Operation, Ring, RingTaken};
 use crate::machine::NodeNo;
 use crate::plan::Level;
 

@@ -9,8 +9,8 @@
 //! [`siblings`](crate::oracle::eventual_consistency::siblings), 408 (a slow body) and 429 (a full
 //! node) [`availability`](super). [`patch`](super::patch) checks a PATCH's 404 and 409.
 
-use crate::history::Evidence;
-use crate::history::{Flaw, Operation, Outcome};
+use crate::evidence::Evidence;
+use crate::evidence::{Flaw, Operation, Outcome};
 use crate::oracle::story::{Story, answer, request};
 use crate::oracle::{Check, Invariant, Ledger};
 

@@ -9,10 +9,10 @@
 //! **Violation:** the read ends later than [`WAKE_NS`] and its own deadline after the ack, be it
 //! with the write or with "nothing new".
 
-use crate::history::Evidence;
-use crate::history::{Operation, Outcome};
+use crate::evidence::Evidence;
+use crate::evidence::network::Incident;
+use crate::evidence::{Operation, Outcome};
 use crate::machine::NodeNo;
-use crate::observed::network::Incident;
 use crate::oracle::knowledge::{Attempt, Item, KeyView, Known};
 use crate::oracle::story::{Story, seconds};
 use crate::oracle::{Check, Invariant, Ledger};

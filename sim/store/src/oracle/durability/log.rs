@@ -19,10 +19,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::story::seconds;
-use crate::history::Evidence;
-use crate::history::{Did, Effect, Step, Vote};
-use crate::observed::protocol::{Note, Noted};
-use crate::observed::witness::Fact;
+use crate::evidence::Evidence;
+use crate::evidence::protocol::{Note, Noted};
+use crate::evidence::witness::Fact;
+use crate::evidence::{Did, Effect, Step, Vote};
 use crate::oracle::steps::{Process, report, require};
 use crate::oracle::{Check, Invariant, Ledger};
 

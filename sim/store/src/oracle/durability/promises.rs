@@ -8,8 +8,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::evidence::engines::Step;
 use crate::machine::NodeNo;
-use crate::observed::engines::Step;
 use crate::oracle::steps::{Moment, report, require};
 use crate::oracle::{Check, Invariant, Ledger};
 

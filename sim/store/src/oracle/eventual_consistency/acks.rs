@@ -11,7 +11,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::history::{Kept, Operation, Outcome};
+use crate::evidence::{Kept, Operation, Outcome};
 use crate::machine::NodeNo;
 use crate::oracle::knowledge::KeyView;
 use crate::oracle::story::Story;

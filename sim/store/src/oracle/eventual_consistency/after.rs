@@ -9,7 +9,7 @@
 //! Exemption `never-acked`: The context covers a write without an ack, and a node has crashed or
 //! lost data since. A read can show a write before its sync.
 
-use crate::history::Evidence;
+use crate::evidence::Evidence;
 use crate::oracle::knowledge::KeyView;
 use crate::oracle::knowledge::disaster;
 use crate::oracle::knowledge::old_ring::have_other_rings;

@@ -10,8 +10,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::history::Evidence;
-use crate::observed::operator::BucketProbe;
+use crate::evidence::Evidence;
+use crate::evidence::operator::BucketProbe;
 use crate::oracle::{Check, Invariant, Ledger};
 
 /// After healing, the counts of `/v1/buckets` and a listing by prefix agree with a full listing.

@@ -20,9 +20,9 @@
 use starling::domain::codec::Decoder;
 use starling::domain::object::{Content, Object, Sibling};
 
-use crate::history::Evidence;
-use crate::history::{FinalState, Outcome, ReplicaCopy};
-use crate::observed::protocol::Probe;
+use crate::evidence::Evidence;
+use crate::evidence::protocol::Probe;
+use crate::evidence::{FinalState, Outcome, ReplicaCopy};
 use crate::oracle::story::{Story, answer};
 use crate::oracle::{Check, Invariant, Ledger};
 

@@ -11,10 +11,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::Evidence;
-use crate::history::{Did, Health, KeyIndex, Step};
+use crate::evidence::Evidence;
+use crate::evidence::protocol::{Note, Noted};
+use crate::evidence::{Did, Health, KeyIndex, Step};
 use crate::machine::NodeNo;
-use crate::observed::protocol::{Note, Noted};
 use crate::oracle::steps::placement::{Peers, Placement};
 use crate::oracle::steps::{Process, Times, report, require};
 use crate::oracle::{Check, Invariant, Ledger};

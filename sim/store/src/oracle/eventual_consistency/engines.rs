@@ -13,11 +13,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::Effect;
-use crate::history::Evidence;
-use crate::history::KeyIndex;
+use crate::evidence::Effect;
+use crate::evidence::Evidence;
+use crate::evidence::KeyIndex;
+use crate::evidence::engines::{Entry, Step};
 use crate::machine::NodeNo;
-use crate::observed::engines::{Entry, Step};
 use crate::oracle::steps::{Moment, report};
 use crate::oracle::{Check, Invariant, Ledger};
 

@@ -12,8 +12,8 @@
 //! Exemption `no-response`: A node may have taken the write or renewal after its client gave up.
 //! The TTL starts only then.
 
-use crate::history::Evidence;
-use crate::history::{OpId, Operation, Outcome};
+use crate::evidence::Evidence;
+use crate::evidence::{OpId, Operation, Outcome};
 use crate::oracle::knowledge::meeting::Promise;
 use crate::oracle::knowledge::{Item, KeyView};
 use crate::oracle::story::{Story, list};

@@ -12,8 +12,8 @@
 //! A write is exempt if faults may have [undone](crate::oracle::knowledge::undone) all its acks. In
 //! an LWW bucket, an earlier write may win within the injected `clock-skew`.
 
-use crate::history::Evidence;
-use crate::history::{Effect, Target};
+use crate::evidence::Evidence;
+use crate::evidence::{Effect, Target};
 use crate::oracle::Violation;
 use crate::oracle::knowledge::{Attempt, KeyView, Reading};
 use crate::oracle::story::{Story, list, seconds};

@@ -9,8 +9,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::history::Evidence;
-use crate::history::Outcome;
+use crate::evidence::Evidence;
+use crate::evidence::Outcome;
 use crate::machine::NodeNo;
 use crate::oracle::availability::health::Faults;
 use crate::oracle::availability::placement::{Placement, Site, quorums};

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::history::Evidence;
-use crate::observed::protocol::{Note, Noted};
+use crate::evidence::Evidence;
+use crate::evidence::protocol::{Note, Noted};
 use crate::oracle::steps::require;
 use crate::oracle::{Check, Invariant, Ledger};
 

@@ -7,8 +7,8 @@
 //!
 //! **Excuses** nothing.
 
-use crate::history::Evidence;
-use crate::history::{Kind, OpId, Outcome};
+use crate::evidence::Evidence;
+use crate::evidence::{Kind, OpId, Outcome};
 use crate::oracle::Violation;
 use crate::oracle::knowledge::{Item, KeyView, Reading};
 use crate::oracle::story::{Story, list};
@@ -71,7 +71,7 @@ fn origin(
         Item::Value(value) => value,
         Item::Deleted => {
             let deletes =
-                |op: &&_| matches!(op, crate::history::Operation { kind: Kind::Delete, .. });
+                |op: &&_| matches!(op, crate::evidence::Operation { kind: Kind::Delete, .. });
             let of_key = evidence.history.ops.iter().filter(|op| op.key == view.key);
             let first = of_key.clone().find(deletes).map(|op| op.id);
             let reason = "no delete of this key that was not refused began before the read ended";

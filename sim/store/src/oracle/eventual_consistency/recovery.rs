@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::Effect;
-use crate::history::Evidence;
-use crate::observed::protocol::{Note, Noted};
+use crate::evidence::Effect;
+use crate::evidence::Evidence;
+use crate::evidence::protocol::{Note, Noted};
 use crate::oracle::steps::require;
 use crate::oracle::{Check, Invariant, Ledger};
 
@@ -45,7 +45,7 @@ pub(crate) fn check(evidence: &Evidence, notes: &[&Note], found: &mut Ledger) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::Disturbance;
+    use crate::evidence::Disturbance;
     use crate::machine::NodeNo;
     use Noted::{HandedOff, Outdated, Removed, Started};
 

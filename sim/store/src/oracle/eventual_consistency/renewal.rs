@@ -18,8 +18,8 @@
 //! Exemption `unknown-expiry`: By the nodes' clocks, one possible lifetime has ended and another
 //! has not.
 
-use crate::history::Evidence;
-use crate::history::Operation;
+use crate::evidence::Evidence;
+use crate::evidence::Operation;
 use crate::oracle::knowledge::clocks::{Span, TICK_NS};
 use crate::oracle::knowledge::meeting::{Promise, Replies};
 use crate::oracle::knowledge::undone::Acks;

@@ -11,10 +11,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::Evidence;
-use crate::history::{Did, Operation};
+use crate::evidence::Evidence;
+use crate::evidence::protocol::Noted;
+use crate::evidence::{Did, Operation};
 use crate::machine::NodeNo;
-use crate::observed::protocol::Noted;
 use crate::oracle::steps::placement::{Placement, newest, ring_of};
 use crate::oracle::steps::{
     SECOND, Times, delay_ns, ends_before, first_of, is_impaired, report, require,

@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::history::Effect;
-use crate::history::Evidence;
+use crate::evidence::Effect;
+use crate::evidence::Evidence;
+use crate::evidence::protocol::{Note, Noted};
+use crate::evidence::witness::Fact;
 use crate::machine::NodeNo;
-use crate::observed::protocol::{Note, Noted};
-use crate::observed::witness::Fact;
 use crate::oracle::hinted_handoff::may_be_unsynced;
 use crate::oracle::steps::{report, require};
 use crate::oracle::{Check, Invariant, Ledger};
@@ -121,7 +121,7 @@ pub(crate) fn check_rounds(evidence: &Evidence, found: &mut Ledger) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{KeyIndex, Pruned};
+    use crate::evidence::{KeyIndex, Pruned};
 
     /// The checks that fail if the nodes note these things, one after the other.
     fn failing(mut evidence: Evidence, steps: &[(u32, Noted)]) -> Vec<Check> {

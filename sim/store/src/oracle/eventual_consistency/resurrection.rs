@@ -14,7 +14,7 @@
 //! Exemption `pruned`: A node has pruned the actor of the replaced value, so it may return as a
 //! sibling.
 
-use crate::history::OpId;
+use crate::evidence::OpId;
 use crate::oracle::Violation;
 use crate::oracle::knowledge::bits::Bits;
 use crate::oracle::knowledge::{Item, KeyView, Reading};

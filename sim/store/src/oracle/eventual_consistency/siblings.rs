@@ -25,8 +25,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::history::Evidence;
-use crate::history::{OpId, Outcome};
+use crate::evidence::Evidence;
+use crate::evidence::{OpId, Outcome};
 use crate::oracle::Violation;
 use crate::oracle::knowledge::{Item, KeyView, Reading, SiblingRefusal};
 use crate::oracle::story::{Story, list};

@@ -13,8 +13,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::history::Evidence;
-use crate::history::Outcome;
+use crate::evidence::Evidence;
+use crate::evidence::Outcome;
 use crate::oracle::Violation;
 use crate::oracle::knowledge::{Attempt, KeyView};
 use crate::oracle::story::{Story, list};

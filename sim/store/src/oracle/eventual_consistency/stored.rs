@@ -4,9 +4,9 @@
 //! So each node that acks it has written its key since the request began.
 
 use super::super::story::Story;
-use crate::history::Evidence;
-use crate::history::{Did, Kind, Outcome};
-use crate::observed::engines::Step;
+use crate::evidence::Evidence;
+use crate::evidence::engines::Step;
+use crate::evidence::{Did, Kind, Outcome};
 use crate::oracle::steps::Times;
 use crate::oracle::{Check, Invariant, Ledger};
 

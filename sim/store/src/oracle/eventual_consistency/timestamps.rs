@@ -15,7 +15,7 @@
 //! key has fallbacks, a fault of the coordinator or its links counts too: it may hear one of those
 //! before any replica has announced the timestamp.
 
-use crate::history::Evidence;
+use crate::evidence::Evidence;
 use crate::machine::NodeNo;
 use crate::oracle::knowledge::majority_time::REMEMBERED_NS;
 use crate::oracle::knowledge::{Attempt, KeyView};

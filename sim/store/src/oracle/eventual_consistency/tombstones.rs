@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::history::Evidence;
+use crate::evidence::Evidence;
+use crate::evidence::engines::Step;
+use crate::evidence::protocol::Noted;
 use crate::machine::NodeNo;
-use crate::observed::engines::Step;
-use crate::observed::protocol::Noted;
 use crate::oracle::steps::placement::Placement;
 use crate::oracle::steps::{Moment, report, require};
 use crate::oracle::{Check, Invariant, Ledger};

@@ -13,8 +13,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::story::{Story, seconds};
-use crate::history::Evidence;
-use crate::history::{KeyIndex, Kind, OpId, Outcome, ValueId, Written};
+use crate::evidence::Evidence;
+use crate::evidence::{KeyIndex, Kind, OpId, Outcome, ValueId, Written};
 use crate::oracle::{Check, Invariant, Ledger};
 
 /// A value is stored as a new write at most as often as clients sent it.

@@ -6,11 +6,11 @@
 //! - `relayed-ping`: a node that asks another one to ping a third gets the response.
 
 use super::{Span, Watch};
-use crate::history::Evidence;
-use crate::history::{Health, Process};
+use crate::evidence::Evidence;
+use crate::evidence::core::Core;
+use crate::evidence::protocol::Noted;
+use crate::evidence::{Health, Process};
 use crate::machine::NodeNo;
-use crate::observed::core::Core;
-use crate::observed::protocol::Noted;
 use crate::oracle::story::seconds;
 use crate::oracle::{Check, Invariant, Ledger};
 use crate::plan::incidents::Failure;

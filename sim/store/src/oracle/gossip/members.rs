@@ -19,11 +19,13 @@
 use std::collections::BTreeMap;
 
 use super::super::story::seconds;
-use crate::history::Evidence;
-use crate::history::{Did, Disturbance, Effect, Ending, Health, Membership, Process, Step, Target};
+use crate::evidence::Evidence;
+use crate::evidence::network::Incident;
+use crate::evidence::protocol::{Note, Noted};
+use crate::evidence::{
+    Did, Disturbance, Effect, Ending, Health, Membership, Process, Step, Target,
+};
 use crate::machine::{Machine, NodeNo};
-use crate::observed::network::Incident;
-use crate::observed::protocol::{Note, Noted};
 use crate::oracle::steps::{Moment, concerns, faults, first_of, report, require};
 use crate::oracle::{Check, Invariant, Ledger};
 

@@ -7,12 +7,12 @@
 use std::collections::BTreeSet;
 
 use super::{FOUND, Span, Watch, is_gone, is_mild};
-use crate::history::Evidence;
-use crate::history::{Disturbance, Effect, Health, Process};
+use crate::evidence::Evidence;
+use crate::evidence::core::Core;
+use crate::evidence::network::Incident;
+use crate::evidence::protocol::Noted;
+use crate::evidence::{Disturbance, Effect, Health, Process};
 use crate::machine::{Machine, NodeNo};
-use crate::observed::core::Core;
-use crate::observed::network::Incident;
-use crate::observed::protocol::Noted;
 use crate::oracle::core::circumstances;
 
 use crate::oracle::story::seconds;

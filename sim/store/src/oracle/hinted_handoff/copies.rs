@@ -10,8 +10,8 @@
 //! hint is left, which is a violation by itself.
 
 use super::may_be_unsynced;
-use crate::history::Evidence;
-use crate::history::Operation;
+use crate::evidence::Evidence;
+use crate::evidence::Operation;
 use crate::machine::NodeNo;
 use crate::oracle::knowledge::{KeyView, Known};
 use crate::oracle::story::{Story, list};

@@ -7,9 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::Effect;
-use crate::history::Evidence;
-use crate::observed::protocol::{Note, Noted};
+use crate::evidence::Effect;
+use crate::evidence::Evidence;
+use crate::evidence::protocol::{Note, Noted};
 use crate::oracle::steps::{faults, report, require};
 use crate::oracle::{Check, Invariant, Ledger};
 

@@ -12,10 +12,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::history::Evidence;
-use crate::history::{Did, HintChange, KeyIndex, Step};
+use crate::evidence::Evidence;
+use crate::evidence::protocol::Noted;
+use crate::evidence::{Did, HintChange, KeyIndex, Step};
 use crate::machine::NodeNo;
-use crate::observed::protocol::Noted;
 use crate::oracle::steps::placement::{Placement, datacenter};
 use crate::oracle::steps::{Times, report, require};
 use crate::oracle::{Check, Invariant, Ledger};

@@ -2,10 +2,10 @@
 //!
 //! Without that evidence, clocks are within 50 ms of the true time, or anywhere if one had a fault.
 
-use crate::history::Effect;
-use crate::history::Evidence;
+use crate::evidence::Effect;
+use crate::evidence::Evidence;
+use crate::evidence::data::Clock;
 use crate::machine::NodeNo;
-use crate::observed::data::Clock;
 
 /// Nodes read their clocks in whole milliseconds.
 pub(crate) const TICK_NS: i128 = 1_000_000;

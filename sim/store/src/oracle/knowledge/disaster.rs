@@ -1,4 +1,4 @@
-//! What is not checked while a [disaster](crate::observed::disaster) lasts.
+//! What is not checked while a [disaster](crate::evidence::disaster) lasts.
 //!
 //! The checks of one node or one response hold throughout, and the final reads are never exempt. So
 //! a write with a surviving copy is there in the end.
@@ -8,7 +8,7 @@
 //! operator's recovery. A removal that the cluster forgets counts as that fault. `one-holder`
 //! still holds for nodes that have the same ring.
 
-use crate::history::Evidence;
+use crate::evidence::Evidence;
 
 /// The exemption of a case in this time.
 pub(crate) fn exemption(evidence: &Evidence, from_ns: u64, to_ns: u64) -> Option<&'static str> {

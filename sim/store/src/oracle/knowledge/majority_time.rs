@@ -12,8 +12,8 @@
 //! delay of its links.
 
 use super::clocks::{Clocks, Span, TICK_NS};
-use crate::history::Evidence;
-use crate::history::{Effect, KeyIndex, Operation};
+use crate::evidence::Evidence;
+use crate::evidence::{Effect, KeyIndex, Operation};
 use crate::machine::NodeNo;
 use crate::oracle::availability::health::Faults;
 
@@ -243,8 +243,8 @@ pub(crate) const fn minority(replicas: usize) -> usize {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::history::Disturbance;
-    use crate::observed::data::{Clock, Notes};
+    use crate::evidence::Disturbance;
+    use crate::evidence::data::{Clock, Notes};
 
     const MS: u64 = 1_000_000;
     pub(in crate::oracle) const HOUR_MS: i64 = 3_600_000;

@@ -30,8 +30,8 @@ use super::disaster;
 use super::old_ring::have_other_rings;
 use super::undone::{Acks, Loss};
 use super::{KeyView, effective_until};
-use crate::history::Evidence;
-use crate::history::{Disturbance, Effect, Fault, Operation};
+use crate::evidence::Evidence;
+use crate::evidence::{Disturbance, Effect, Fault, Operation};
 use crate::machine::{Machine, NodeNo};
 
 /// A promise of the store about one case.

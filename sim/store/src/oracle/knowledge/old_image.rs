@@ -1,11 +1,11 @@
 //! When a node cannot know that it runs on a disk image, although it has restarted since the image
 //! was taken: it reaches no node that has seen that later process.
 
-use crate::history::Disturbance;
-use crate::history::Evidence;
+use crate::evidence::Disturbance;
+use crate::evidence::Evidence;
+use crate::evidence::network::Incident;
+use crate::evidence::protocol::{Noted, Record};
 use crate::machine::{Machine, NodeNo};
-use crate::observed::network::Incident;
-use crate::observed::protocol::{Noted, Record};
 
 /// A node saves the generation of a process within this time after it has heard of it.
 const SAVED_NS: u64 = 5_000_000_000;
@@ -55,8 +55,8 @@ fn hides(d: &Disturbance, other: NodeNo, node: NodeNo) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Effect, Membership, Process};
-    use crate::observed::protocol::Note;
+    use crate::evidence::protocol::Note;
+    use crate::evidence::{Effect, Membership, Process};
 
     const S: u64 = 1_000_000_000;
 

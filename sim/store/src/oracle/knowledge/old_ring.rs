@@ -3,11 +3,11 @@
 
 use std::ops::Range;
 
-use crate::history::Evidence;
-use crate::history::{Operation, RingTaken, Target};
+use crate::evidence::Evidence;
+use crate::evidence::calm::has_calm;
+use crate::evidence::protocol::Noted;
+use crate::evidence::{Operation, RingTaken, Target};
 use crate::machine::{Machine, NodeNo};
-use crate::observed::calm::has_calm;
-use crate::observed::protocol::Noted;
 
 /// Without faults, a node connects to one that it has heard, and has its ring, in this time.
 const FETCHED_NS: u64 = 3_000_000_000;

@@ -25,8 +25,8 @@
 //! while the request was under way. A write without an answer may have any later one.
 
 use super::KeyView;
-use crate::history::Evidence;
-use crate::history::{Operation, Outcome};
+use crate::evidence::Evidence;
+use crate::evidence::{Operation, Outcome};
 use crate::oracle::eventual_consistency::{resurrection, siblings};
 use crate::oracle::story::Story;
 

@@ -11,8 +11,8 @@
 use super::clocks::{Clocks, Span, TICK_NS};
 use super::effective_until;
 use super::majority_time::MajorityTime;
-use crate::history::Evidence;
-use crate::history::{KeyIndex, Kind, Operation, ValueId};
+use crate::evidence::Evidence;
+use crate::evidence::{KeyIndex, Kind, Operation, ValueId};
 use crate::machine::NodeNo;
 
 /// The writes that nodes minted for one key.

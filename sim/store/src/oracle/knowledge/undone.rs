@@ -18,8 +18,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::history::Evidence;
-use crate::history::{
+use crate::evidence::Evidence;
+use crate::evidence::{
     Disturbance, Effect, HintChange, Kept, KeyIndex, Operation, Outcome, Ring, Target,
 };
 use crate::machine::{Machine, NodeNo};

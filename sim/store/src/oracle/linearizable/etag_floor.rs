@@ -8,8 +8,8 @@
 //! **Exemptions:** those of `linearizability`, to the end of the run.
 
 use super::promise_ends;
-use crate::history::Evidence;
-use crate::observed::registers::{Floor, Got, Request};
+use crate::evidence::Evidence;
+use crate::evidence::registers::{Floor, Got, Request};
 use crate::oracle::story::seconds;
 use crate::oracle::{Check, Invariant, Ledger};
 
@@ -67,9 +67,9 @@ fn etag_of(request: &Request) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Disturbance, Effect};
+    use crate::evidence::registers::{Asked, If};
+    use crate::evidence::{Disturbance, Effect};
     use crate::machine::{ClientNo, NodeNo};
-    use crate::observed::registers::{Asked, If};
 
     /// One write gets the ETag 10, from 100 to 200 ns. A replica may lose its data unnoticed.
     fn passes(floor: Floor, lost_ns: Option<u64>) -> bool {

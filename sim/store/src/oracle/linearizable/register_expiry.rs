@@ -14,8 +14,8 @@
 //! another.
 
 use super::{SKEW_NS, report, written};
-use crate::history::Evidence;
-use crate::observed::registers::{Asked, Got, If, Request};
+use crate::evidence::Evidence;
+use crate::evidence::registers::{Asked, Got, If, Request};
 use crate::oracle::knowledge::majority_time::{MajorityTime, REMEMBERED_NS, minority};
 use crate::oracle::{Check, Invariant, Ledger};
 
@@ -148,8 +148,8 @@ fn is_blocked_by(etag: u64, request: &Request, requests: &[&Request]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::evidence::registers::Version;
     use crate::machine::{ClientNo, NodeNo};
-    use crate::observed::registers::Version;
     use crate::oracle::knowledge::majority_time::tests::{HOUR_MS, three};
 
     const MS: u64 = 1_000_000;

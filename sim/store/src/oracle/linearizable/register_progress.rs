@@ -1,8 +1,8 @@
 //! The liveness of a linearizable bucket.
 
-use crate::history::Evidence;
+use crate::evidence::Evidence;
+use crate::evidence::registers::{Got, Request};
 use crate::machine::NodeNo;
-use crate::observed::registers::{Got, Request};
 use crate::oracle::story::seconds;
 use crate::oracle::{Check, Invariant, Ledger};
 use crate::plan::incidents::Failure;

@@ -4,10 +4,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::history::Evidence;
+use crate::evidence::Evidence;
+use crate::evidence::protocol::Noted;
+use crate::evidence::registers::RegisterStep;
 use crate::machine::NodeNo;
-use crate::observed::protocol::Noted;
-use crate::observed::registers::RegisterStep;
 use crate::oracle::steps::require;
 use crate::oracle::{Check, Invariant, Ledger};
 
@@ -66,7 +66,7 @@ pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
 mod tests {
     use super::RegisterStep::*;
     use super::*;
-    use crate::observed::protocol::Note;
+    use crate::evidence::protocol::Note;
 
     #[test]
     fn each_rule_has_its_edge() {

@@ -37,11 +37,11 @@ use super::hinted_handoff::{hint_log, hints};
 use super::linearizable::registers;
 use super::story::{Story, seconds};
 use crate::events::node;
-use crate::history::Evidence;
-use crate::history::{Did, Disturbance, Effect, Fault, Step, Target};
+use crate::evidence::Evidence;
+use crate::evidence::calm::after_running;
+use crate::evidence::protocol::{Note, Noted};
+use crate::evidence::{Did, Disturbance, Effect, Fault, Step, Target};
 use crate::machine::{Machine, NodeNo};
-use crate::observed::calm::after_running;
-use crate::observed::protocol::{Note, Noted};
 use crate::oracle::{Check, Invariant, Ledger, Violation};
 
 pub(super) const SECOND: u64 = 1_000_000_000;

@@ -1,7 +1,7 @@
 //! Which home replicas of a key stay where they are during a step, and which ones move.
 
-use crate::history::Evidence;
-use crate::history::{KeyIndex, Ring};
+use crate::evidence::Evidence;
+use crate::evidence::{KeyIndex, Ring};
 use crate::machine::NodeNo;
 use crate::oracle::knowledge::disaster;
 

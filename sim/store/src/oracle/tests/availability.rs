@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::notation::{MS, parse};
-use crate::history::Evidence;
-use crate::history::{KeyIndex, OpId, Ring, RingTaken};
+use crate::evidence::Evidence;
+use crate::evidence::network::{Incident, Layout};
+use crate::evidence::registers::{Asked, Got, Request};
+use crate::evidence::{KeyIndex, OpId, Ring, RingTaken};
 use crate::machine::NodeNo;
-use crate::observed::network::{Incident, Layout};
-use crate::observed::registers::{Asked, Got, Request};
 use crate::oracle::judge;
 use crate::plan::contract::Contract;
 use crate::plan::deadlines::Deadline;

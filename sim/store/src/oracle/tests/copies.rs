@@ -2,7 +2,7 @@
 
 use super::notation::{MS, during, node, parse};
 use super::points;
-use crate::history::{
+use crate::evidence::{
     Effect, Evidence, Fault, Got, HintChange, HintNote, Hints, Kept, KeyIndex, Membership, Process,
     Unrepaired, ValueId,
 };

@@ -3,13 +3,13 @@
 use super::data::verdict;
 use super::notation::{MS, during, node};
 use super::{availability, membership};
-use crate::history::Evidence;
-use crate::history::{Disturbance, Effect, HintChange, HintNote, Hints, KeyIndex, Removed};
+use crate::evidence::Evidence;
+use crate::evidence::core::{Awaited, Core, Missed, Wait};
+use crate::evidence::network::Incident;
+use crate::evidence::protocol::{Note, Noted};
+use crate::evidence::registers::RegisterStep;
+use crate::evidence::{Disturbance, Effect, HintChange, HintNote, Hints, KeyIndex, Removed};
 use crate::machine::NodeNo;
-use crate::observed::core::{Awaited, Core, Missed, Wait};
-use crate::observed::network::Incident;
-use crate::observed::protocol::{Note, Noted};
-use crate::observed::registers::RegisterStep;
 use crate::plan::incidents::{self, Failure};
 
 /// n3 is paused from 5 s to 9 s. Gossip has an interval of 100 ms, and links take 1 ms.
@@ -140,7 +140,7 @@ fn heartbeats_that_came_over_the_wan_have_the_widest_bound() {
         cuts.push(during(1, to_ms, Effect::LinkCut.on_link(node(4), node(1))));
         let mut run = phase("1>3:down@6000 2>3:down@6000", &cuts);
         run.datacenters[3] = 2;
-        run.membership.as_mut().unwrap().processes.push(crate::history::Process {
+        run.membership.as_mut().unwrap().processes.push(crate::evidence::Process {
             node: NodeNo(4),
             start_ns: 0,
             end: None,

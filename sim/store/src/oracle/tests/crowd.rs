@@ -2,8 +2,8 @@
 
 use super::data::verdict;
 use super::notation::parse;
+use crate::evidence::crowd::Request;
 use crate::machine::NodeNo;
-use crate::observed::crowd::Request;
 
 #[test]
 fn a_request_ends_in_its_window_with_its_status() {

@@ -1,10 +1,10 @@
 //! Both sides of each exemption that rests on clocks, fallbacks or lost data.
 
 use super::notation::{MS, during, node, parse};
-use crate::history::Evidence;
-use crate::history::{Effect, Held, Kept, KeyIndex, Removed, Ring, RingTaken, ValueId, Written};
+use crate::evidence::Evidence;
+use crate::evidence::data::{Clock, Notes, Spread};
+use crate::evidence::{Effect, Held, Kept, KeyIndex, Removed, Ring, RingTaken, ValueId, Written};
 use crate::machine::NodeNo;
-use crate::observed::data::{Clock, Notes, Spread};
 use crate::oracle::judge;
 
 /// A history of five nodes with correct clocks, in which no fallback replied.
@@ -565,7 +565,7 @@ fn a_node_on_an_older_image_may_take_its_replica_back() {
         };
         run.rings.held = vec![held(1, 0, 100), held(2, 101, 300), held(1, back_ms, 400)];
         run.rings.cleared =
-            vec![crate::history::Cleared { partition: 0, node: NodeNo(2), at_ns: 350 * MS }];
+            vec![crate::evidence::Cleared { partition: 0, node: NodeNo(2), at_ns: 350 * MS }];
         run.disturbances = vec![during(90, 200, Effect::SilentLoss.on(node(1)))];
         assert_eq!(verdict(&run, "hand-over-before-delete"), expected);
     }

@@ -3,11 +3,11 @@
 use super::data::verdict;
 use super::notation::{during, node, parse};
 use crate::events::node::Promise;
-use crate::history::Effect;
-use crate::history::Evidence;
+use crate::evidence::Effect;
+use crate::evidence::Evidence;
+use crate::evidence::engines::Step::{Compared, Damaged, Logged, Replaced, Rotted, Started};
+use crate::evidence::engines::{Entry, Step};
 use crate::machine::NodeNo;
-use crate::observed::engines::Step::{Compared, Damaged, Logged, Replaced, Rotted, Started};
-use crate::observed::engines::{Entry, Step};
 
 const MODEL: &str = "engine-model";
 

@@ -2,7 +2,7 @@
 
 use super::notation::{client, during, node, parse};
 use super::points;
-use crate::history::{Disturbance, Effect, Evidence, Fault, Sample};
+use crate::evidence::{Disturbance, Effect, Evidence, Fault, Sample};
 use crate::machine::{Machine, NodeNo};
 
 #[test]

@@ -6,7 +6,7 @@ use starling::domain::object::{Content, Object, Sibling};
 
 use super::notation::{client, during, node, parse};
 use super::points;
-use crate::history::{Effect, KeyIndex};
+use crate::evidence::{Effect, KeyIndex};
 
 const NONE: [u8; 0] = [];
 

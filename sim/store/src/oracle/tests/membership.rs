@@ -2,12 +2,12 @@
 
 use super::notation::{MS, during, node, parse};
 use super::points;
-use crate::history::{
+use crate::evidence::protocol::Record;
+use crate::evidence::{
     Belief, Disturbance, Effect, Ending, Evidence, Health, HintChange, HintNote, Hints, HintsLeft,
     KeyIndex, Listed, Membership, Process, View,
 };
 use crate::machine::NodeNo;
-use crate::observed::protocol::Record;
 
 const NONE: [u8; 0] = [];
 

@@ -24,7 +24,7 @@ mod steps;
 mod tables;
 
 use super::Violation;
-use crate::history::Evidence;
+use crate::evidence::Evidence;
 
 fn violations(evidence: &Evidence) -> Vec<Violation> {
     let (ledger, _) = super::judge(evidence).unwrap_or_else(|e| panic!("{e}"));

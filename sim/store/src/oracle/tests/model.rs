@@ -18,7 +18,7 @@ use rand_chacha::ChaCha8Rng;
 use super::mutants::Mutant;
 use super::notation::MS;
 use super::object::Object;
-use crate::history::{
+use crate::evidence::{
     Asked, Disturbance, Effect, Evidence, FinalState, Got, History, KeyIndex, KeyInfo, Kind, OpId,
     Operation, Outcome, ReplicaCopy, Rules, ValueId,
 };

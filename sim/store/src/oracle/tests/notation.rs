@@ -19,7 +19,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::{
+use crate::evidence::{
     Asked, Disturbance, Evidence, Fault, FinalState, Flaw, Got, History, KeyIndex, KeyInfo, Kind,
     OpId, Operation, Outcome, ReplicaCopy, Rules, ValueId,
 };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::ValueId;
+use crate::evidence::ValueId;
 use crate::oracle::knowledge::bits::Bits;
 
 /// What a replica of the model holds for a key.

@@ -3,10 +3,10 @@
 use super::data::verdict;
 use super::notation::{MS, during, node};
 use super::{availability, membership};
-use crate::history::Evidence;
-use crate::history::{Cleared, Effect, Held, Hints, KeyIndex, Removed, Ring, RingTaken};
+use crate::evidence::Evidence;
+use crate::evidence::protocol::{Note, Noted};
+use crate::evidence::{Cleared, Effect, Held, Hints, KeyIndex, Removed, Ring, RingTaken};
 use crate::machine::NodeNo;
-use crate::observed::protocol::{Note, Noted};
 
 /// At 50 ms, the nodes `informed` take a ring in which n4 and n5 replace n1 and n3.
 fn changed(requests: &str, informed: &[u32]) -> Evidence {

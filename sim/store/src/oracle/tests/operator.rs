@@ -1,10 +1,10 @@
 //! Access tokens, `may-stop`, and the result of ring changes.
 
 use super::notation::{MS, during, node, parse};
-use crate::history::Evidence;
-use crate::history::{Effect, Ring, RingTaken};
+use crate::evidence::Evidence;
+use crate::evidence::operator::{BucketProbe, MayStop, Placement, Probe, Purpose, Token};
+use crate::evidence::{Effect, Ring, RingTaken};
 use crate::machine::NodeNo;
-use crate::observed::operator::{BucketProbe, MayStop, Placement, Probe, Purpose, Token};
 use crate::oracle::{Check, judge};
 use crate::plan::access::Access;
 

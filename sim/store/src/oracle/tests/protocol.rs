@@ -1,15 +1,15 @@
 //! The step checks by name: each violation, and both sides of each exemption.
 
 use super::notation::{MS, during, node, parse};
-use crate::history::Evidence;
-use crate::history::{
+use crate::evidence::Evidence;
+use crate::evidence::network::Incident;
+use crate::evidence::protocol::{Note, Noted, Probe};
+use crate::evidence::witness::Fact;
+use crate::evidence::{
     Belief, Cleared, Did, Effect, Ending, Health, Held, HintChange, HintNote, Kept, KeyIndex,
     Membership, Process, Removed, Ring, RingTaken, Step, Written,
 };
 use crate::machine::NodeNo;
-use crate::observed::network::Incident;
-use crate::observed::protocol::{Note, Noted, Probe};
-use crate::observed::witness::Fact;
 use crate::oracle::judge;
 
 const KEY: KeyIndex = KeyIndex(0);

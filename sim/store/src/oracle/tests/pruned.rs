@@ -2,7 +2,7 @@
 
 use super::notation::{MS, parse};
 use super::points;
-use crate::history::{KeyIndex, Pruned};
+use crate::evidence::{KeyIndex, Pruned};
 use crate::oracle::judge;
 
 /// The points that `text` violates, and the accusations that pruning excused. Each entry of

@@ -3,12 +3,12 @@
 
 use super::notation::{MS, during, node, parse};
 use super::points;
-use crate::history::{
+use crate::evidence::network::Incident;
+use crate::evidence::{
     Belief, Did, Disturbance, Effect, Ending, Evidence, Health, HintChange, Kept, KeyIndex,
     Membership, Process, Step, ValueId, Vote, Written,
 };
 use crate::machine::NodeNo;
-use crate::observed::network::Incident;
 use crate::oracle::judge;
 
 const NONE: [u8; 0] = [];

@@ -2,7 +2,7 @@
 
 use super::notation::{client, during, node, parse};
 use super::{points, violations};
-use crate::history::Effect;
+use crate::evidence::Effect;
 use crate::oracle::{Malformed, judge};
 
 /// What it shows, expected points, text.

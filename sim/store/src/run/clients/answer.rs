@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use starling::client::{ClientError, Response};
 
-use crate::history::{Got, Outcome, ValueId};
+use crate::evidence::{Got, Outcome, ValueId};
 
 /// The outcome that the client saw. `recognise` finds values by their bytes.
 pub(crate) fn outcome(

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 
 use super::policies;
 use crate::dice::Dice;
-use crate::observed::operator::BucketProbe;
+use crate::evidence::operator::BucketProbe;
 use crate::plan::ClusterPlan;
 use crate::run::cluster::Cluster;
 use crate::run::cluster::encryption::{Caller, client};

@@ -15,7 +15,7 @@ use starling_world::{machine, time, trace};
 use tokio::sync::mpsc;
 
 use crate::events;
-use crate::history::{Asked, Flaw, Kind, OpId, Outcome, ValueId};
+use crate::evidence::{Asked, Flaw, Kind, OpId, Outcome, ValueId};
 use crate::machine::{ClientNo, NodeNo};
 use crate::plan::{Action, ClientPlan, ClusterPlan, Context, Level, Operation};
 

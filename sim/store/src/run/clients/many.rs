@@ -16,7 +16,7 @@ use serde_json::value::RawValue;
 use starling::client::{Request, Response, bucket_target};
 use starling::http::query::page_token;
 
-use crate::history::{Got, Kind, OpId, Outcome};
+use crate::evidence::{Got, Kind, OpId, Outcome};
 use crate::machine::NodeNo;
 use crate::plan::Operation;
 

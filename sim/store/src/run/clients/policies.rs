@@ -18,8 +18,8 @@ use tokio::sync::oneshot;
 
 use crate::dice::Dice;
 use crate::events;
+use crate::evidence::policies::{Policies, Request, What};
 use crate::machine::NodeNo;
-use crate::observed::policies::{Policies, Request, What};
 use crate::plan::ClusterPlan;
 use crate::plan::extras::{Conflicts, Creation};
 use crate::run::cluster::encryption;

@@ -14,7 +14,7 @@ use starling_world::{time, trace};
 
 use crate::dice::Dice;
 use crate::events;
-use crate::observed::operator::{Purpose, Token};
+use crate::evidence::operator::{Purpose, Token};
 use crate::plan::access::Access;
 use crate::run::cluster::Cluster;
 use crate::run::cluster::credentials::{BUCKET, PREFIX, issue};

@@ -13,8 +13,8 @@ use tokio::sync::oneshot;
 
 use self::client::Client;
 use crate::events;
+use crate::evidence::registers::{Floor, Registers, Request};
 use crate::machine::ClientNo;
-use crate::observed::registers::{Floor, Registers, Request};
 use crate::plan::extras;
 use crate::run::cluster::{Cluster, add_machine};
 use crate::run::collection::Deadline;

@@ -13,8 +13,8 @@ use starling_world::{task, time, trace};
 use super::encryption::{SECRET_FILE, secrets};
 use crate::dice::Dice;
 use crate::events;
+use crate::evidence::operator::Token;
 use crate::machine::NodeNo;
-use crate::observed::operator::Token;
 use crate::plan::access::{Access, Edit};
 use crate::run::WALL_START_MS;
 

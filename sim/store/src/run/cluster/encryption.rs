@@ -18,7 +18,7 @@ use starling_world::time::Instant;
 use tokio::sync::watch;
 
 use super::credentials::{issue, second_secret};
-use crate::observed::operator::Token;
+use crate::evidence::operator::Token;
 use crate::plan::ClusterPlan;
 
 /// The file with the secret, on the disk of each node.

@@ -14,7 +14,7 @@ use std::time::Duration;
 use starling_harness::report::Finding;
 use starling_harness::run::{self, BoxFuture, OwnFaults};
 
-use crate::history::{Disturbance, Effect, Target};
+use crate::evidence::{Disturbance, Effect, Target};
 use crate::machine::{Machine, NodeNo};
 use crate::plan::{ClusterPlan, Damage, StoreFault};
 

@@ -8,7 +8,7 @@ use starling_world::{task, time, trace};
 use tokio::sync::oneshot;
 
 use crate::events;
-use crate::history::{Disturbance, Effect};
+use crate::evidence::{Disturbance, Effect};
 use crate::plan::FoundingLoss;
 
 use super::{Cluster, Death};

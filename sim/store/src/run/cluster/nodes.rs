@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
 
-use crate::history::{Ring, View};
+use crate::evidence::operator::Placement;
+use crate::evidence::{Ring, View};
 use crate::machine::NodeNo;
-use crate::observed::operator::Placement;
 use crate::plan::ClusterPlan;
 
 /// Makes nodes.

@@ -4,9 +4,9 @@ use super::super::cluster::Cluster;
 use starling_harness::internal::Attempted;
 
 use super::{are_near, begin, goes_on};
-use crate::history::{Health, HintsLeft};
+use crate::evidence::core::{Awaited, Missed, Wait};
+use crate::evidence::{Health, HintsLeft};
 use crate::machine::NodeNo;
-use crate::observed::core::{Awaited, Missed, Wait};
 use crate::run::evidence::exits::Process;
 use crate::run::evidence::findings::about_key;
 

@@ -9,8 +9,8 @@ use starling_world::time;
 
 use super::goal::{self, Goal};
 use super::{BUCKET, are_near, give_grace, requests};
+use crate::evidence::core::{Missed, Wait};
 use crate::machine::NodeNo;
-use crate::observed::core::{Missed, Wait};
 use crate::run::budget;
 use crate::run::cluster::Cluster;
 use crate::run::evidence::exits::Process;

@@ -13,9 +13,9 @@ use super::{
     BUCKET, among, any_unverified, are_near, begin, common_ring, exempt, goes_on,
     lacks_a_datacenter,
 };
+use crate::evidence::contract::GRACE_NS;
+use crate::evidence::core::{Awaited, Missed, Wait};
 use crate::machine::NodeNo;
-use crate::observed::contract::GRACE_NS;
-use crate::observed::core::{Awaited, Missed, Wait};
 use crate::run::budget;
 use crate::run::clients::registers;
 use crate::run::cluster::encryption::{Caller, client};

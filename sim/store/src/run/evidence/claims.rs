@@ -11,7 +11,7 @@ use starling_world::trace::{Event, Trace};
 
 use super::removals::Discards;
 use crate::events::{Words, match_event, node, world};
-use crate::history::{
+use crate::evidence::{
     Belief, Cleared, Ending, Health, Held, HintChange, HintNote, Kept, KeyIndex, KeyInfo, Process,
     Pruned, RingTaken,
 };

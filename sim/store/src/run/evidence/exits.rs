@@ -9,7 +9,7 @@ use starling_world::{machine, trace};
 
 use super::claims;
 use crate::events::{ProcessEnding, Words, match_event, node, world};
-use crate::history::Health;
+use crate::evidence::Health;
 use crate::machine::NodeNo;
 use crate::plan::ClusterPlan;
 

@@ -4,7 +4,7 @@
 
 use starling_harness::report::{Finding, Report, Verdict};
 
-use crate::history::History;
+use crate::evidence::History;
 use crate::oracle::Violation;
 
 /// All that went wrong in a run.

@@ -13,7 +13,7 @@ use starling_world::trace::Trace;
 pub(crate) use self::addresses::dns_awaited_until;
 pub(crate) use self::operator::wanted_ring;
 use crate::events::{self, match_event, world};
-use crate::history::Evidence;
+use crate::evidence::Evidence;
 use crate::plan::ClusterPlan;
 
 /// The events that a run keeps for its checks: all but the most frequent ones, which none reads.

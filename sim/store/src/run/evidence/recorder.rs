@@ -8,7 +8,7 @@ use starling::domain::object::Content;
 use starling_world::trace;
 
 use crate::events::{clients, world};
-use crate::history::{Asked, History, KeyIndex, KeyInfo, Kind, OpId, Operation, Outcome, ValueId};
+use crate::evidence::{Asked, History, KeyIndex, KeyInfo, Kind, OpId, Operation, Outcome, ValueId};
 use crate::machine::{ClientNo, NodeNo};
 use crate::plan::ClusterPlan;
 

@@ -15,10 +15,10 @@ use starling_world::process::MachineId;
 use starling_world::{disk, trace};
 
 use crate::events::node::RingAdopted;
-use crate::history::Evidence;
-use crate::history::{Disturbance, Effect, Removed};
+use crate::evidence::Evidence;
+use crate::evidence::removals::RemovalList;
+use crate::evidence::{Disturbance, Effect, Removed};
 use crate::machine::NodeNo;
-use crate::observed::removals::RemovalList;
 use crate::run::cluster::process::node_no;
 use crate::run::lock;
 

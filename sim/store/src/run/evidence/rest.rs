@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use starling_world::time;
 
-use crate::observed::Leftover;
+use crate::evidence::Leftover;
 use crate::run::budget;
 use crate::run::cluster::Cluster;
 use crate::run::cluster::nodes::Question;

@@ -15,7 +15,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::{History, KeyIndex, Outcome, Sample};
+use crate::evidence::{History, KeyIndex, Outcome, Sample};
 use crate::machine::NodeNo;
 use crate::plan::ClusterPlan;
 

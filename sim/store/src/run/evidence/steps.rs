@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use starling_world::trace::{Event, Trace};
 
 use crate::events::{SECOND_LOOKS, Words, match_event, node, world};
-use crate::history::{Did, HintChange, KeyIndex, KeyInfo, Step, ValueId, Vote, Written};
+use crate::evidence::{Did, HintChange, KeyIndex, KeyInfo, Step, ValueId, Vote, Written};
 use crate::machine::NodeNo;
 use crate::plan::ClusterPlan;
 

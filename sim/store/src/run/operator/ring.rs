@@ -19,9 +19,9 @@ use starling_world::{disk, machine, task, time, trace};
 use tokio::sync::{oneshot, watch};
 
 use crate::events;
-use crate::history::{Disturbance, Effect, Ring};
+use crate::evidence::operator::Placement;
+use crate::evidence::{Disturbance, Effect, Ring};
 use crate::machine::NodeNo;
-use crate::observed::operator::Placement;
 use crate::plan::extras::Adjustment;
 use crate::plan::{ClusterPlan, RingChange};
 

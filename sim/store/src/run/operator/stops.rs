@@ -11,7 +11,7 @@ use starling_world::{machine, task, time, trace};
 use tokio::sync::oneshot;
 
 use crate::events;
-use crate::history::{Disturbance, Effect};
+use crate::evidence::{Disturbance, Effect};
 use crate::plan::extras::Stop;
 use crate::run::cluster::encryption::client;
 use crate::run::cluster::{Cluster, Death};

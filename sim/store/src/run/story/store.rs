@@ -12,7 +12,7 @@ use starling_world::{event, time};
 
 use super::Health;
 use super::{KEY, PARTITIONS};
-use crate::history::{Got, Outcome};
+use crate::evidence::{Got, Outcome};
 use crate::machine::{ClientNo, NodeNo};
 use crate::plan::{Action, Context, Level, Operation};
 use crate::run::clients::client::Session;
@@ -139,7 +139,7 @@ impl Store {
     /// Waits until each node has verified its copies, and sees all others as up.
     pub(super) async fn settle(&self) {
         let is_settled = async |node| {
-            let is_up = |view: crate::history::View| {
+            let is_up = |view: crate::evidence::View| {
                 view.members.iter().all(|one| one.health == Health::Up)
             };
             self.cluster.has_unverified(node).await == Ok(false)

@@ -10,7 +10,7 @@ use std::time::Duration;
 use starling_world::{disk, link, machine, time, trace};
 
 use crate::events;
-use crate::history::Disturbance;
+use crate::evidence::Disturbance;
 use crate::machine::{Machine, NodeNo};
 use crate::run::evidence::exits::{Exit, Process};
 use crate::run::lock;

@@ -11,7 +11,7 @@ use starling_world::{disk, machine, time, trace};
 
 use crate::dice::Dice;
 use crate::events;
-use crate::history::{Disturbance, Effect};
+use crate::evidence::{Disturbance, Effect};
 use crate::machine::NodeNo;
 use crate::plan::{Damage, Kept};
 use crate::run::cluster::Death;

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::Faults;
 use crate::events;
-use crate::history::{Disturbance, Effect};
+use crate::evidence::{Disturbance, Effect};
 use crate::machine::NodeNo;
 use crate::plan::{Kept, RingChange};
 use crate::run::cluster::Death;

@@ -20,7 +20,7 @@ use starling_world::{disk, time, trace};
 
 use super::{Faults, LOOK, Skipped};
 use crate::events;
-use crate::history::{Disturbance, Effect};
+use crate::evidence::{Disturbance, Effect};
 use crate::machine::NodeNo;
 use crate::plan::restore::ROUNDS;
 use crate::plan::{Comeback, Damage, Directory, TableDamage};

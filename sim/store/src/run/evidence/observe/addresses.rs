@@ -12,11 +12,11 @@ use std::ops::Range;
 use starling_world::trace::Trace;
 
 use crate::events::{match_event, world};
-use crate::history::Evidence;
-use crate::history::{Disturbance, Effect, Health, Process};
+use crate::evidence::Evidence;
+use crate::evidence::calm::has_calm;
+use crate::evidence::network::Incident;
+use crate::evidence::{Disturbance, Effect, Health, Process};
 use crate::machine::NodeNo;
-use crate::observed::calm::has_calm;
-use crate::observed::network::Incident;
 use crate::plan::ClusterPlan;
 
 /// From the end of a lookup to the next one: a pause and a tick of 1 s each, by a slow clock.

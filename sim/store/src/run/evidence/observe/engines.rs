@@ -3,9 +3,9 @@
 use starling_world::trace::Trace;
 
 use crate::events::{match_event, node, world};
-use crate::history::Evidence;
+use crate::evidence::Evidence;
+use crate::evidence::engines::{Entry, Step};
 use crate::machine::NodeNo;
-use crate::observed::engines::{Entry, Step};
 use crate::plan::ClusterPlan;
 
 pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use starling_world::trace::Trace;
 
 use crate::events::{Words, match_event, node, operator, world};
-use crate::history::Evidence;
+use crate::evidence::Evidence;
+use crate::evidence::operator::{HintWait, Inspection, Suspend};
 use crate::machine::NodeNo;
-use crate::observed::operator::{HintWait, Inspection, Suspend};
 use crate::plan::ClusterPlan;
 
 pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {

@@ -6,10 +6,10 @@ use starling_world::trace::{Event, Trace};
 
 use crate::events::world::{self, Label};
 use crate::events::{Words, match_event, node};
-use crate::history::Evidence;
-use crate::history::{Disturbance, Effect, History};
+use crate::evidence::Evidence;
+use crate::evidence::network::{Incident, Layout, Network};
+use crate::evidence::{Disturbance, Effect, History};
 use crate::machine::{ClientNo, Machine, NodeNo};
-use crate::observed::network::{Incident, Layout, Network};
 use crate::plan::ClusterPlan;
 
 /// TCP's first retransmission timeout. It doubles with each further loss.

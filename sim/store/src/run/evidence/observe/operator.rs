@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use starling_world::trace::Trace;
 
 use crate::events::{match_event, node, operator};
-use crate::history::Evidence;
+use crate::evidence::Evidence;
+use crate::evidence::operator::{MayStop, Placement, Probe, Purpose, Token};
 use crate::machine::NodeNo;
-use crate::observed::operator::{MayStop, Placement, Probe, Purpose, Token};
 use crate::plan::ClusterPlan;
 use crate::plan::extras::Adjustment;
 

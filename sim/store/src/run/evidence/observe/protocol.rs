@@ -6,12 +6,12 @@ use starling::domain::recovery::{STEPS, Step};
 use starling_world::trace::{Event, Trace};
 
 use crate::events::{Words, match_event, node, operator, world};
-use crate::history::Evidence;
-use crate::history::{Held, KeyIndex};
+use crate::evidence::Evidence;
+use crate::evidence::protocol::{Note, Noted, Probe, Protocol, Record};
+use crate::evidence::registers::RegisterStep;
+use crate::evidence::witness::Fact;
+use crate::evidence::{Held, KeyIndex};
 use crate::machine::NodeNo;
-use crate::observed::protocol::{Note, Noted, Probe, Protocol, Record};
-use crate::observed::registers::RegisterStep;
-use crate::observed::witness::Fact;
 use crate::plan::ClusterPlan;
 use crate::run::budget;
 

@@ -1,7 +1,7 @@
 //! When removals begin and end, in short stories of three nodes and in one whole run.
 
 use super::*;
-use crate::history::RingTaken;
+use crate::evidence::RingTaken;
 use crate::plan::ClusterPlan;
 use crate::run::{Keeping, run_version};
 use starling_harness::report::Verdict;

@@ -12,10 +12,10 @@ use starling_world::{time, trace};
 
 use super::{Refusal, State, ask, post};
 use crate::events;
-use crate::history::{Health, Ring};
+use crate::evidence::disaster::RECOVERED;
+use crate::evidence::operator::Placement;
+use crate::evidence::{Health, Ring};
 use crate::machine::NodeNo;
-use crate::observed::disaster::RECOVERED;
-use crate::observed::operator::Placement;
 use crate::plan::ClusterPlan;
 use crate::run::cluster::Cluster;
 use crate::run::cluster::encryption::client;

@@ -15,8 +15,8 @@ use starling_world::time;
 
 use super::super::{BUCKET, name};
 use super::{Client, etag_in, outcome};
+use crate::evidence::registers::{Asked, Floor, Got, If, Request};
 use crate::machine::NodeNo;
-use crate::observed::registers::{Asked, Floor, Got, If, Request};
 use crate::plan::extras::Bulk;
 
 /// How far an ETag is ahead: an hour, in microseconds.

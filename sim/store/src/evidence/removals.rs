@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::Evidence;
+use crate::evidence::Evidence;
 use crate::machine::NodeNo;
 
 /// The removed nodes that one ring lists, each with the number of the ring that removed it.
 pub(crate) type RemovalList = BTreeMap<NodeNo, u32>;
 
-/// The removals of a run. Those that reached their nodes are in [`Rings`](crate::history::Rings).
+/// The removals of a run. Those that reached their nodes are in [`Rings`](crate::evidence::Rings).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Removals {
     /// The list of each ring, by its digest. After a disaster, two rings may have the same number.

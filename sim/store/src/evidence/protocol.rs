@@ -1,8 +1,8 @@
-//! Evidence about the steps of nodes, beyond those in [`Step`](crate::history::Step).
+//! Evidence about the steps of nodes, beyond those in [`Step`](crate::evidence::Step).
 
 use super::registers::RegisterStep;
 use super::witness::Fact;
-use crate::history::KeyIndex;
+use crate::evidence::KeyIndex;
 use crate::machine::NodeNo;
 
 /// What is known of the steps of nodes.

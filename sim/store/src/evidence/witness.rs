@@ -1,6 +1,6 @@
 //! What nodes have sent, beside what their storage held at that time.
 
-use crate::history::KeyIndex;
+use crate::evidence::KeyIndex;
 use crate::machine::NodeNo;
 
 /// One thing that a node stored or sent. `first` and `last` are tokens. A `sibling` stands for a

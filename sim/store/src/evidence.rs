@@ -17,19 +17,32 @@
 //!   [`Got::strange`].
 //! - [`Outcome::Refused`] needs a proof that the request is never executed. Without one it is
 //!   [`Outcome::Unknown`].
+//!
+//! The default of each part means "unknown", and leads to no violation. So a test of one check
+//! fills only what that check reads.
 
+pub(crate) mod calm;
+pub(crate) mod contract;
+pub(crate) mod core;
+pub(crate) mod crowd;
+pub(crate) mod data;
+pub(crate) mod disaster;
+pub(crate) mod engines;
 mod membership;
+pub(crate) mod network;
+pub(crate) mod operator;
+pub(crate) mod policies;
+pub(crate) mod protocol;
+pub(crate) mod registers;
+pub(crate) mod removals;
 mod ring;
 mod steps;
+pub(crate) mod witness;
 
 use std::fmt;
 use std::ops::Range;
 
 use crate::machine::{ClientNo, NodeNo};
-use crate::observed::{
-    Leftover, contract, core, crowd, data, engines, network, operator, policies, protocol,
-    registers, removals,
-};
 
 pub use membership::{
     Belief, Ending, Health, HintChange, HintNote, Hints, HintsLeft, Listed, Membership, Process,
@@ -117,6 +130,14 @@ pub struct Evidence {
     pub(crate) policies: policies::Policies,
     pub(crate) registers: registers::Registers,
     pub(crate) removals: removals::Removals,
+}
+
+/// The lowest value that a count of work in flight had at the end of a run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Leftover {
+    pub(crate) node: NodeNo,
+    pub(crate) what: &'static str,
+    pub(crate) count: usize,
 }
 
 /// A node kept a copy of a key, as durably as an ack asks for, and is about to ack it.

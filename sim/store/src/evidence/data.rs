@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::history::{KeyIndex, Operation, ValueId};
+use crate::evidence::{KeyIndex, Operation, ValueId};
 use crate::machine::NodeNo;
 
 /// What is known of clocks and damaged data.

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use super::protocol::Noted;
-use crate::history::Evidence;
-use crate::history::{Effect, RingTaken, Target};
+use crate::evidence::Evidence;
+use crate::evidence::{Effect, RingTaken, Target};
 use crate::machine::{Machine, NodeNo};
 
 /// Is added to the number of each ring from the recovery on. A cluster that has forgotten a ring

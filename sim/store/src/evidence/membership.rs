@@ -1,4 +1,4 @@
-//! What nodes noted of each other and of hints: the evidence for points 8, 9 and 10.
+//! What nodes noted of each other and of hints, for the checks of gossip and hinted handoff.
 //!
 //! It comes from the nodes' typed events, and from what each node lists at the end. The oracle
 //! compares it with what the harness did to machines and links, and trusts no node's reasons. Times

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::history::Evidence;
-use crate::history::{OpId, Operation};
+use crate::evidence::Evidence;
+use crate::evidence::{OpId, Operation};
 use crate::machine::NodeNo;
 use crate::plan::access::Access;
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::history::Effect;
-use crate::history::Evidence;
+use crate::evidence::Effect;
+use crate::evidence::Evidence;
 use crate::machine::{Machine, NodeNo};
 use crate::plan::{Level, Link, Links, NodePlan};
 
