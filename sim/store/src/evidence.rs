@@ -38,12 +38,14 @@ pub(crate) mod removals;
 mod ring;
 mod steps;
 pub(crate) mod witness;
+mod words;
 
 use std::fmt;
 use std::ops::Range;
 
 use crate::machine::{ClientNo, NodeNo};
 
+pub use crate::events::clients::OpId;
 pub use membership::{
     Belief, Ending, Health, HintChange, HintNote, Hints, HintsLeft, Listed, Membership, Process,
     View,
@@ -51,10 +53,7 @@ pub use membership::{
 pub use ring::{Cleared, Held, Removed, Ring, RingTaken, Rings};
 pub use starling_harness::effect::{Disturbance, Effect, Fault, Target};
 pub use steps::{Did, Step, Vote, Written};
-
-/// An operation: its index in [`History::ops`].
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct OpId(pub u32);
+pub use words::Words;
 
 /// A key: its index in [`History::keys`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -63,12 +62,6 @@ pub struct KeyIndex(pub u32);
 /// The value of one write. Its retries share it; no other write does, not even on another key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ValueId(pub u64);
-
-impl fmt::Display for OpId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "#{}", self.0)
-    }
-}
 
 impl fmt::Display for ValueId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

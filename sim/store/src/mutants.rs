@@ -9,6 +9,7 @@
 mod list;
 
 use starling_harness::mutants::Mutant;
+use starling_harness::plan::{Plan, PlanError};
 
 /// All mutants, in the order of the table.
 pub fn all() -> impl Iterator<Item = Mutant> {
@@ -27,15 +28,18 @@ pub(crate) fn needs_load(name: &str) -> bool {
     list::LOAD.iter().any(|(own, _)| *own == name)
 }
 
-/// The mutant called `name`.
-///
-/// # Errors
-/// A sentence that says how to find the right name.
-pub fn find(name: &str) -> Result<Mutant, String> {
-    let found = all().find(|mutant| mutant.name == name);
-    found.ok_or_else(|| {
-        format!("there is no mutant \"{name}\": `cargo sim mutants --list` shows all")
-    })
+/// Refuses a plan that switches on or guards a mutant that the node does not have.
+pub(crate) fn check(plan: &impl Plan) -> Result<(), PlanError> {
+    let header = plan.header();
+    let lists = header.mutant.iter().chain(&header.guards.mutant);
+    for name in lists.flat_map(|names| names.split(',')) {
+        if all().all(|mutant| mutant.name != name) {
+            let why =
+                format!("there is no mutant \"{name}\": `cargo sim mutants --list` shows all");
+            return Err(PlanError::Contradiction(why));
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -43,12 +47,29 @@ mod tests {
     use std::collections::BTreeSet;
     use std::path::Path;
 
-    use super::{all, easy};
+    use super::{all, check, easy};
+    use crate::plan::ClusterPlan;
+
+    /// The folders whose code has mutants, from this crate's folder.
+    const NODE_SOURCES: [&str; 4] =
+        ["../../node/domain/src", "../../node/rpc/src", "../../node/storage/src", "../../node/src"];
+
+    #[test]
+    fn a_plan_may_name_only_mutants_that_exist() {
+        let mut plan = ClusterPlan::draw(1);
+        plan.mutant = Some("merge-compares-only-actors,write-answers-one-ack-early".to_owned());
+        assert!(check(&plan).is_ok());
+        plan.guards.mutant = Some("typo".to_owned());
+        assert_eq!(
+            check(&plan).unwrap_err().to_string(),
+            "plan cannot run: there is no mutant \"typo\": `cargo sim mutants --list` shows all"
+        );
+    }
 
     #[test]
     fn every_mutant_of_the_node_is_listed() {
         let mut planted = BTreeSet::new();
-        for source in crate::events::NODE_SOURCES {
+        for source in NODE_SOURCES {
             collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join(source), &mut planted);
         }
         let listed: BTreeSet<String> = all().map(|mutant| mutant.name.to_owned()).collect();

@@ -81,7 +81,9 @@ impl Subject for Store {
     }
 
     fn read(&self, text: &str) -> Result<AnyPlan, PlanError> {
-        AnyPlan::from_json(text)
+        let plan = AnyPlan::from_json(text)?;
+        mutants::check(&plan)?;
+        Ok(plan)
     }
 
     #[cfg(madsim)]

@@ -1,7 +1,18 @@
 //! The events of clients.
 
-use crate::evidence::OpId;
+use std::fmt;
+
 use crate::machine::NodeNo;
+
+/// An operation: its index in the [history](crate::evidence::History::ops).
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct OpId(pub u32);
+
+impl fmt::Display for OpId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "#{}", self.0)
+    }
+}
 
 starling_events::fields! { OpId: Number, |op| op.0.into(), |n| OpId(n as u32); }
 

@@ -1,6 +1,6 @@
 //! The events of a run's operator and observer, and those that show what only some plans have.
 
-use crate::evidence::OpId;
+use super::clients::OpId;
 use crate::machine::NodeNo;
 
 starling_events::events! {

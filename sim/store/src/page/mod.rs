@@ -2,7 +2,6 @@
 //!
 //! ```text
 //! run ──> Record ──names, focus──> life, beliefs, words of events ──> Story ──> page
-//!            └─────────film──────> the page that nodes serve ──────────┘
 //! ```
 //!
 //! Nothing here changes a run: a page is made from what a finished run left.
@@ -19,8 +18,7 @@ mod record;
 mod tests;
 mod words;
 
-use serde_json::{Value, json};
-use starling::http::page::with_film;
+use serde_json::json;
 use starling_harness::page::{Event, Request, Story, Told, step};
 use starling_harness::report::Report;
 
@@ -32,9 +30,6 @@ pub(crate) use record::Record;
 
 use focus::Focus;
 use names::Names;
-
-/// The most bytes of the player in a page.
-const PLAYER_BYTES_MAX: usize = 1_500_000;
 
 /// Events that say what the event next to them says too.
 const DOUBLE: [&str; 4] = [
@@ -78,7 +73,7 @@ pub(crate) fn story(plan: &ClusterPlan, report: Report, record: &Record) -> Stor
     story.about_steps = about_life(names, focus);
     story.steps = life::life(names, focus);
     story.beliefs = Some(json!(beliefs::beliefs(names)));
-    story.player = player(&record.film);
+    story.player.clone_from(&record.player);
     let timeline = &mut story.timeline;
     timeline.keys = history.keys.iter().map(|info| info.name.clone()).collect();
     timeline.groups = words::GROUPS.map(str::to_owned).into();
@@ -116,22 +111,5 @@ fn about_life(names: &Names<'_>, focus: &Focus) -> String {
             format!("Which nodes held {writes} of key {key}, and how they lost it.")
         }
         None => "No single key failed, so these are the changes of nodes and rings.".to_owned(),
-    }
-}
-
-/// The page that nodes serve, with `film` in place of a cluster; `None`: there is no film. Leaves
-/// out every second picture until the rest fits.
-fn player(film: &[Value]) -> Option<String> {
-    if film.is_empty() {
-        return None;
-    }
-    let mut every = 1;
-    loop {
-        let pictures: Vec<&Value> = film.iter().step_by(every).collect();
-        let page = with_film(&json!(pictures));
-        if page.len() <= PLAYER_BYTES_MAX || pictures.len() == 1 {
-            return Some(page);
-        }
-        every *= 2;
     }
 }

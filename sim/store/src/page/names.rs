@@ -6,8 +6,8 @@ use starling::domain::codec::Decoder;
 use starling::domain::object::Object;
 pub(super) use starling_harness::page::list;
 
-use crate::events::Words;
 use crate::events::node::{ValueMinted, Word, WriteMinted};
+use crate::evidence::Words;
 use crate::evidence::{KeyIndex, Kind, OpId, Operation, ValueId};
 use crate::machine::NodeNo;
 use crate::plan::ClusterPlan;

@@ -3,7 +3,7 @@
 use starling_harness::plan::Cause;
 
 use crate::evidence::KeyIndex;
-use crate::plan::{Action, ClusterPlan, Level, NEVER_MS, Operation, StoreFault};
+use crate::plan::{Action, ClusterPlan, Level, NEVER_MS, Operation, Settings, StoreFault};
 
 use super::names::Names;
 
@@ -44,7 +44,6 @@ pub(super) fn requests(names: &Names<'_>, key: Option<KeyIndex>) -> Vec<String> 
 
 /// The seed, and the settings in which the cluster differs from a node with default settings.
 pub(super) fn settings(plan: &ClusterPlan) -> Vec<String> {
-    let known = starling::config::Config::new("", "", Vec::new());
     let settings = &plan.settings;
     let mut told = Vec::new();
     let mut add = |is_told: bool, text: String| {
@@ -66,7 +65,7 @@ pub(super) fn settings(plan: &ClusterPlan) -> Vec<String> {
     let wins = settings.last_write.join(", ");
     add(!settings.last_write.is_empty(), format!("the last write wins in {wins}"));
     let siblings = settings.siblings_max;
-    add(siblings as usize != known.limits.siblings, format!("at most {siblings} siblings"));
+    add(siblings != Settings::default().siblings_max, format!("at most {siblings} siblings"));
     add(settings.engine.is_some(), "tiny memtables and tables".to_owned());
     if let Some(ms) = settings.anti_entropy_ms {
         let every = format!("anti-entropy every {} s", ms / 1_000);

@@ -1,6 +1,5 @@
 //! What one run leaves for its page, beside its report.
 
-use serde_json::Value;
 use starling_harness::page::Event;
 
 use crate::evidence::{Evidence, ValueId};
@@ -14,6 +13,6 @@ pub(crate) struct Record {
     pub(crate) events: Vec<Event>,
     /// The values that clients sent, by the words that stand for them in events.
     pub(crate) values: Vec<(u64, ValueId)>,
-    /// What a node's own page would have shown, once a second.
-    pub(crate) film: Vec<Value>,
+    /// The page that nodes serve, with a film of the run; `None`: the run was not filmed.
+    pub(crate) player: Option<String>,
 }

@@ -95,7 +95,7 @@ fn lost_write(plan: &ClusterPlan) -> Record {
         },
         events: events.concat(),
         values: vec![(VALUE, ValueId(9))],
-        film: Vec::new(),
+        player: None,
     }
 }
 

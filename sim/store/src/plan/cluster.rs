@@ -32,7 +32,7 @@ pub struct ClusterPlan {
     /// What was found when this plan was run. A replay compares.
     #[serde(default)]
     pub(crate) expect: Option<Expect>,
-    /// The [mutant](crate::mutants) that is switched on; `None`: the nodes run as they are.
+    /// The mutant that is switched on; `None`: the nodes run as they are.
     #[serde(default)]
     pub(crate) mutant: Option<String>,
     /// The [rare paths](crate::events::RARE) of the node that are switched on.

@@ -6,14 +6,12 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
-use starling_harness::plan::Header;
 use starling_harness::plan::text::{self, field, lines, object};
 use starling_harness::plan::{Fault, Plan as _};
 
 use super::{At, ClusterPlan, Level, Moment, PlanError, Settings};
 use crate::events;
 use crate::machine::{ClientNo, NodeNo};
-use crate::mutants;
 
 /// The fields that have fixed places in a plan file. All others are options.
 const MAIN_FIELDS: [&str; 16] = [
@@ -36,16 +34,8 @@ const MAIN_FIELDS: [&str; 16] = [
 ];
 
 /// Says what is impossible in the fields that all kinds of plan have.
-pub(super) fn check_preamble(
-    version: u32,
-    header: &Header,
-    rare: &[String],
-) -> Result<(), PlanError> {
+pub(super) fn check_preamble(version: u32, rare: &[String]) -> Result<(), PlanError> {
     starling_harness::plan::check_version(version)?;
-    let names = header.mutant.iter().chain(&header.guards.mutant);
-    for name in names.flat_map(|names| names.split(',')) {
-        mutants::find(name).map_err(PlanError::Contradiction)?;
-    }
     match rare.iter().find(|name| !events::RARE.contains(&name.as_str())) {
         Some(name) => Err(PlanError::Contradiction(format!(
             "the node has no rare path or knob {name:?}: see node/domain/src/event/rare.rs"
@@ -110,7 +100,7 @@ impl ClusterPlan {
 
     /// Says what is impossible in the plan.
     pub(crate) fn check(&self) -> Result<(), PlanError> {
-        check_preamble(self.version, &self.header(), &self.rare)?;
+        check_preamble(self.version, &self.rare)?;
         let checked = self.check_main_fields().and_then(|()| self.check_options());
         checked.map_err(PlanError::Contradiction)
     }

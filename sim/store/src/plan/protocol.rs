@@ -77,7 +77,7 @@ impl ProtocolPlan {
     /// Reads a plan file and checks that it can run.
     pub(crate) fn from_json(text: &str) -> Result<Self, PlanError> {
         let plan: Self = serde_json::from_str(text)?;
-        super::json::check_preamble(plan.version, &common::Plan::header(&plan), &plan.rare)?;
+        super::json::check_preamble(plan.version, &plan.rare)?;
         plan.check().map_err(PlanError::Contradiction)?;
         Ok(plan)
     }

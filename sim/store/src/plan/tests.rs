@@ -172,7 +172,6 @@ fn plans_that_cannot_run_are_refused_by_name() {
     insta::assert_snapshot!(refusal(|p| p.operations[0].client = ClientNo(9)), @"plan cannot run: there is no client c9");
     insta::assert_snapshot!(refusal(|p| p.operations[0].key = "k".into()), @r#"plan cannot run: key "k" is not of the form bucket/key"#);
     insta::assert_snapshot!(refusal(|p| p.operations[..2].iter_mut().for_each(|op| op.id = 133)), @"plan cannot run: two operations with id 133");
-    insta::assert_snapshot!(refusal(|p| p.mutant = Some("typo".into())), @r#"plan cannot run: there is no mutant "typo": `cargo sim mutants --list` shows all"#);
     insta::assert_snapshot!(refusal(|p| p.settings.partitions = 3), @"plan cannot run: 3 partitions: use a power of two");
     insta::assert_snapshot!(refusal(|p| p.nodes.iter_mut().for_each(|n| n.proxy = true)), @"plan cannot run: it needs a node that keeps data");
     let unknown_event = |plan: &mut ClusterPlan| {

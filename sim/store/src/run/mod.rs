@@ -167,7 +167,7 @@ impl Remains {
             events: starling_harness::run::events(&self.trace).collect(),
             evidence: self.driven.evidence,
             values: self.driven.values,
-            film: self.driven.film,
+            player: film::player(&self.driven.film),
         }
     }
 }

@@ -211,7 +211,9 @@ impl Subject for Story {
     }
 
     fn read(&self, text: &str) -> Result<ClusterPlan, PlanError> {
-        ClusterPlan::from_json(text)
+        let plan = ClusterPlan::from_json(text)?;
+        mutants::check(&plan)?;
+        Ok(plan)
     }
 
     fn run(&self, plan: &ClusterPlan, keeping: subject::Keeping) -> (Report, Vec<String>) {

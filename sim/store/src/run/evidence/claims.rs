@@ -10,10 +10,10 @@ use starling::domain::key::Token;
 use starling_world::trace::{Event, Trace};
 
 use super::removals::Discards;
-use crate::events::{Words, match_event, node, world};
+use crate::events::{match_event, node, world};
 use crate::evidence::{
     Belief, Cleared, Ending, Health, Held, HintChange, HintNote, Kept, KeyIndex, KeyInfo, Process,
-    Pruned, RingTaken,
+    Pruned, RingTaken, Words,
 };
 use crate::machine::NodeNo;
 use crate::plan::ClusterPlan;

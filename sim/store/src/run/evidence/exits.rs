@@ -8,8 +8,9 @@ use starling_world::process::{MachineId, ProcessId};
 use starling_world::{machine, trace};
 
 use super::claims;
-use crate::events::{ProcessEnding, Words, match_event, node, world};
+use crate::events::{ProcessEnding, match_event, node, world};
 use crate::evidence::Health;
+use crate::evidence::Words;
 use crate::machine::NodeNo;
 use crate::plan::ClusterPlan;
 

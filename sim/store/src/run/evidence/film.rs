@@ -3,11 +3,15 @@
 //! Nodes are not asked over their network. They add to the film when the harness reads their
 //! gauges, which it does in every run. So a run with a film is the same as without.
 
+#[cfg(test)]
+mod tests;
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use starling::http::overview::shown;
+use starling::http::page::with_film;
 use starling::node::Node;
 use starling::service::status::overview::{Look, Report};
 
@@ -15,6 +19,9 @@ use crate::run::budget;
 
 /// The most pictures. Of a longer run, later ones are left out.
 const PICTURES_MAX: usize = 600;
+
+/// The most bytes of the player in a page.
+const PLAYER_BYTES_MAX: usize = 1_500_000;
 
 /// A node that told nothing for so long does not answer.
 const FRESH_NS: u64 = budget::SAMPLE_MS * 1_000_000 * 3 / 2;
@@ -56,6 +63,23 @@ pub(crate) fn end() -> Vec<Value> {
     let pictures = FILM.take().map(|film| film.pictures).unwrap_or_default();
     let picture = |(at_ns, overview)| json!({"at_ms": at_ns / 1_000_000, "overview": overview});
     pictures.into_iter().map(picture).collect()
+}
+
+/// The page that nodes serve, with `film` in place of a cluster; `None`: there is no film. Leaves
+/// out every second picture until the rest fits.
+pub(crate) fn player(film: &[Value]) -> Option<String> {
+    if film.is_empty() {
+        return None;
+    }
+    let mut every = 1;
+    loop {
+        let pictures: Vec<&Value> = film.iter().step_by(every).collect();
+        let page = with_film(&json!(pictures));
+        if page.len() <= PLAYER_BYTES_MAX || pictures.len() == 1 {
+            return Some(page);
+        }
+        every *= 2;
+    }
 }
 
 impl Film {

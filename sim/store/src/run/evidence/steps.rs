@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use starling_world::trace::{Event, Trace};
 
-use crate::events::{SECOND_LOOKS, Words, match_event, node, world};
-use crate::evidence::{Did, HintChange, KeyIndex, KeyInfo, Step, ValueId, Vote, Written};
+use crate::events::{SECOND_LOOKS, match_event, node, world};
+use crate::evidence::{Did, HintChange, KeyIndex, KeyInfo, Step, ValueId, Vote, Words, Written};
 use crate::machine::NodeNo;
 use crate::plan::ClusterPlan;
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use starling_world::trace::{Event, Trace};
 
-use crate::events::{EarlierVersion, LossesAccepted, Words, match_event, node, world};
+use crate::events::{EarlierVersion, LossesAccepted, match_event, node, world};
 use crate::evidence::Evidence;
 use crate::evidence::data::{Clock, Data, Notes, Spread};
-use crate::evidence::{KeyIndex, ValueId};
+use crate::evidence::{KeyIndex, ValueId, Words};
 use crate::machine::NodeNo;
 use crate::plan::ClusterPlan;
 use crate::run::WALL_START_MS;

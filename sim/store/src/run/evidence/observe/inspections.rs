@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use starling_world::trace::Trace;
 
-use crate::events::{Words, match_event, node, operator, world};
+use crate::events::{match_event, node, operator, world};
 use crate::evidence::Evidence;
+use crate::evidence::Words;
 use crate::evidence::operator::{HintWait, Inspection, Suspend};
 use crate::machine::NodeNo;
 use crate::plan::ClusterPlan;

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use starling_world::trace::{Event, Trace};
 
 use crate::events::world::{self, Label};
-use crate::events::{Words, match_event, node};
+use crate::events::{match_event, node};
 use crate::evidence::Evidence;
 use crate::evidence::network::{Incident, Layout, Network};
-use crate::evidence::{Disturbance, Effect, History};
+use crate::evidence::{Disturbance, Effect, History, Words};
 use crate::machine::{ClientNo, Machine, NodeNo};
 use crate::plan::ClusterPlan;
 

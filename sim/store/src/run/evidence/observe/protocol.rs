@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use starling::domain::recovery::{STEPS, Step};
 use starling_world::trace::{Event, Trace};
 
-use crate::events::{Words, match_event, node, operator, world};
+use crate::events::{match_event, node, operator, world};
 use crate::evidence::Evidence;
 use crate::evidence::protocol::{Note, Noted, Probe, Protocol, Record};
 use crate::evidence::registers::RegisterStep;
 use crate::evidence::witness::Fact;
-use crate::evidence::{Held, KeyIndex};
+use crate::evidence::{Held, KeyIndex, Words};
 use crate::machine::NodeNo;
 use crate::plan::ClusterPlan;
 use crate::run::budget;
