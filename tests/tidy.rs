@@ -208,6 +208,22 @@ const HARNESS_LAYERS: &[&str] = &[
 /// The same within its module `system`.
 const SYSTEM_LAYERS: &[&str] = &["describe", "draw", "run", "explain", "mod"];
 
+/// The same for the model of the store's simulation.
+const MODEL_LAYERS: &[&str] =
+    &["dice machine", "events", "plan", "evidence", "oracle quality", "page", "lib"];
+
+/// The same for its runs. The first layer is from other crates.
+const RUN_LAYERS: &[&str] = &[
+    "dice machine output events plan evidence oracle quality page",
+    "crash import mutants report shrink",
+    "coverage sweep",
+    "run searches",
+    "load measure protocols",
+    "subject",
+    "cli",
+    "lib main",
+];
+
 /// The same for the services of the node.
 const SERVICE_LAYERS: &[&str] = &[
     "base",
@@ -264,11 +280,13 @@ fn an_upward_import_is_found_in_each_form() {
 }
 
 #[test]
-fn imports_of_the_harness_and_the_services_only_go_down() {
+fn imports_of_the_simulator_and_the_services_only_go_down() {
     let mut problems = Vec::new();
     for (folder, prefix, layers) in [
         ("sim/harness/src/", "crate::", HARNESS_LAYERS),
         ("sim/harness/src/system/", "crate::system::", SYSTEM_LAYERS),
+        ("sim/store/model/src/", "crate::", MODEL_LAYERS),
+        ("sim/store/src/", "crate::", RUN_LAYERS),
         ("node/src/service/", "crate::service::", SERVICE_LAYERS),
     ] {
         for (path, text) in sources(&root().join(folder)) {
@@ -278,6 +296,16 @@ fn imports_of_the_harness_and_the_services_only_go_down() {
         }
     }
     assert_none("an import does not go down", &problems);
+}
+
+/// With another one, each edit of that crate would compile the oracle again.
+#[test]
+fn the_model_of_the_store_needs_only_the_domain_of_the_node() {
+    let manifest = fs::read_to_string(root().join("sim/store/model/Cargo.toml")).unwrap();
+    let (built, _) = manifest.split_once("[dev-dependencies]").unwrap();
+    let names = built.lines().filter_map(|line| line.split(['.', ' ']).next());
+    let ours = Vec::from_iter(names.filter(|name| name.starts_with("starling")));
+    assert_eq!(ours, ["starling-domain", "starling-events", "starling-harness"]);
 }
 
 #[test]

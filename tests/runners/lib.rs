@@ -5,7 +5,7 @@ pub mod needs;
 /// Cargo's options for the packages whose tests run in the real world.
 pub const REAL: &str = "--workspace --exclude starling-world --exclude starling-harness \
                         --exclude starling-guest --exclude starling-sim --exclude starling-test \
-                        --exclude starling-image";
+                        --exclude starling-image --exclude starling-sim-model";
 
 /// Options of the alias `cargo sim`.
 pub const SIM: [&str; 6] = [
@@ -19,4 +19,5 @@ pub const SIM: [&str; 6] = [
 
 /// The packages whose tests run in the simulated world.
 pub const SIMULATED: &str = "-p starling-world -p starling-harness -p starling-guest -p starling-sim \
-                             -p starling-image -p starling-test -p starling-tests";
+                             -p starling-sim-model -p starling-image -p starling-test \
+                             -p starling-tests";

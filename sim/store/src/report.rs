@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use starling_harness::report::Report;
 
-use crate::measure::quality::Quality;
+use crate::quality::Quality;
 
 /// The figures of one run.
 #[derive(Default, Serialize, Deserialize)]

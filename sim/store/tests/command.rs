@@ -33,8 +33,8 @@ fn a_wrong_command_line_exits_with_64() {
 fn a_plan_is_printed_as_it_is_read() {
     let output = sim(&["plan", "17"]).output().unwrap();
     assert!(output.status.success(), "{}", text(&output));
-    let plan = starling_sim::plan::ClusterPlan::from_json(&text(&output)).unwrap();
-    assert_eq!(plan, starling_sim::plan::ClusterPlan::draw(17));
+    let plan = starling_sim_model::plan::ClusterPlan::from_json(&text(&output)).unwrap();
+    assert_eq!(plan, starling_sim_model::plan::ClusterPlan::draw(17));
 }
 
 /// `RUSTFLAGS` in the environment overrides what makes the simulated world; such a build says so.
@@ -104,7 +104,7 @@ fn the_store_is_deterministic() {
 #[cfg(madsim)]
 #[test]
 fn a_report_is_one_page_that_works_offline() {
-    let plan = concat!(env!("CARGO_MANIFEST_DIR"), "/src/run/canonical.json");
+    let plan = concat!(env!("CARGO_MANIFEST_DIR"), "/model/src/plan/canonical.json");
     let page = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("report.html");
     let output = sim(&["report", plan, "--output", page.to_str().unwrap()]).output().unwrap();
     assert_eq!(text(&output), format!("No invariant was violated.\n{}\n", page.display()));
@@ -142,7 +142,7 @@ fn the_demo_finds_shrinks_and_reports_its_bug() {
 fn the_corpus_checks_guards_both_ways() {
     let folder = tempfile::tempdir().unwrap();
     let run = |guards: &str, arguments: &[&str]| {
-        let plan = include_str!("../src/run/canonical.json");
+        let plan = include_str!("../model/src/plan/canonical.json");
         let plan = plan.replacen('{', &format!("{{\"guards\": {guards},"), 1);
         std::fs::write(folder.path().join("plan.json"), plan).unwrap();
         let output = sim(arguments).current_dir(&folder).output().unwrap();
@@ -192,7 +192,8 @@ fn a_known_failure_must_fail_as_it_says_and_excuses_no_other_run() {
         assert_eq!(output.status.code(), Some(code), "{arguments}: {}", text(&output));
     };
     let bug = r#""mutant": "ack-before-sync","#;
-    let failing = include_str!("../src/run/canonical.json").replacen('{', &format!("{{{bug}"), 1);
+    let failing =
+        include_str!("../model/src/plan/canonical.json").replacen('{', &format!("{{{bug}"), 1);
     write("plan.json", &failing);
     expect("minimize plan.json --keep open/early", 1, "seeds/open/early.json");
     let file = "seeds/open/early.json";
@@ -233,7 +234,7 @@ fn one_seed_misses_the_floors_and_the_summary_begins_with_three_invariants() {
 /// The plan of a seed, with a tenth of its requests.
 #[cfg(madsim)]
 fn short_plan(seed: u64) -> String {
-    let plan = starling_sim::plan::ClusterPlan::draw(seed).to_json();
+    let plan = starling_sim_model::plan::ClusterPlan::draw(seed).to_json();
     let mut plan: serde_json::Value = plan.parse().expect("a plan is JSON");
     let operations = plan["operations"].as_array_mut().expect("a plan has operations");
     operations.retain(|operation| operation["id"].as_u64().is_some_and(|id| id % 10 == 0));

@@ -5,11 +5,9 @@ use super::StalenessArguments;
 
 use starling_harness::report::Verdict;
 
-use crate::{
-    measure::regions::{self, DISTANCES, Measured},
-    measure::staleness::{self, PAUSES_US, ROWS, Staleness},
-    output,
-};
+use crate::measure::regions::{self, DISTANCES, Measured};
+use crate::measure::staleness::{self, PAUSES_US, ROWS, Staleness};
+use crate::output;
 
 /// Runs the measurements and prints their tables.
 pub(super) fn staleness(arguments: &StalenessArguments) -> u8 {

@@ -3,7 +3,6 @@
 //!
 //! | module | what it measures | command |
 //! |---|---|---|
-//! | [`quality`] | the failure detector, in the runs of a sweep | `cargo sim sweep` |
 //! | [`detectors`] | failure detectors alone, ours and two others | `cargo sim detectors` |
 //! | `large` | a thousand whole nodes without faults | `cargo sim large` |
 //! | `staleness` | reads that miss a write when R + W <= N | `cargo sim staleness` |
@@ -19,7 +18,6 @@ pub mod detectors;
 pub mod large;
 #[cfg(madsim)]
 mod nodes;
-pub mod quality;
 #[cfg(madsim)]
 pub mod regions;
 #[cfg(madsim)]

@@ -178,7 +178,8 @@ impl run::Workload for Fetch {
 }
 
 fn openapi() -> Value {
-    let mut plan = ClusterPlan::from_json(include_str!("canonical.json")).unwrap();
+    let mut plan =
+        ClusterPlan::from_json(include_str!("../../model/src/plan/canonical.json")).unwrap();
     plan.faults.clear();
     let processes = Processes::new(Arc::new(plan.clone()), Arc::new(Starling), None);
     let keeping = (starling_harness::subject::Keeping::Nothing, &[][..]);

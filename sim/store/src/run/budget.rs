@@ -338,7 +338,8 @@ mod tests {
 
     #[test]
     fn a_ring_change_gets_the_grace_only_beyond_the_budget() {
-        let mut plan = ClusterPlan::from_json(include_str!("canonical.json")).unwrap();
+        let mut plan =
+            ClusterPlan::from_json(include_str!("../../model/src/plan/canonical.json")).unwrap();
         for (node, expected_s) in [(1, 60), (2, 150)] {
             let what = crate::plan::StoreFault::WipedDisk { node: crate::machine::NodeNo(node) };
             let fault = crate::plan::PlannedFault { what, ..plan.faults[0].clone() };

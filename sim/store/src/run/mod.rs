@@ -60,7 +60,7 @@ use crate::coverage;
 use crate::events;
 use crate::evidence::{Evidence, Kind, Outcome, ValueId};
 use crate::machine::NodeNo;
-use crate::measure::quality::Quality;
+use crate::quality::Quality;
 
 use crate::oracle;
 use crate::page::Record;
@@ -80,12 +80,12 @@ use workload::Workload;
 
 /// What the harness and a process of either version share. `sim/store/mixed/main.rs` needs it.
 pub mod interface {
-    pub use super::cluster::mixed::{Boot, Start};
-    pub use super::cluster::nodes::{Gauge, Owners, Question, Trees};
-    pub use super::evidence::exits::{CANNOT_START, Exit};
     pub use crate::evidence::operator::Placement;
     pub use crate::evidence::{Health, Listed, Ring, View};
     pub use crate::machine::NodeNo;
+    pub use crate::run::cluster::mixed::{Boot, Start};
+    pub use crate::run::cluster::nodes::{Gauge, Owners, Question, Trees};
+    pub use crate::run::evidence::exits::{CANNOT_START, Exit};
 }
 
 /// Configuration of a simulated node, with the defaults of production. Its clients need no access

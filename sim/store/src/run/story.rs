@@ -1,4 +1,5 @@
-//! Stories: scripted tests of the store that show a protocol at work. `sim/store/tests/stories` has them.
+//! Stories: scripted tests of the store that show a protocol at work. `sim/store/tests/stories` has
+//! them.
 //!
 //! A story is an ordinary run with a script on its last client. So the cluster heals afterwards,
 //! and the oracle checks all of it. Its test passes if each seed does, if the transcript of seed 1

@@ -332,7 +332,8 @@ fn a_panic_in_a_node_ends_the_run() {
 /// The small canonical plan: three real nodes, one of which crashes right after it wrote to its
 /// log, and one client that writes, reads, updates and deletes.
 fn canonical_plan() -> ClusterPlan {
-    let mut plan = ClusterPlan::from_json(include_str!("canonical.json")).unwrap();
+    let mut plan =
+        ClusterPlan::from_json(include_str!("../../model/src/plan/canonical.json")).unwrap();
     plan.about.clear();
     plan
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use starling_harness::report::Report;
 
-use crate::measure::quality::Quality;
+use crate::quality::Quality;
 use crate::report::Measured;
 
 /// The figures of many runs.

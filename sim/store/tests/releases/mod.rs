@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use starling_sim::plan::ClusterPlan;
+use starling_sim_model::plan::ClusterPlan;
 use starling_tests::keeps_plan;
 
 use super::{sim, text};

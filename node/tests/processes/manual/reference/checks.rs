@@ -10,7 +10,7 @@ use super::{head, keep_current, path, read};
 
 /// The files of the oracle below `folder`, without its tests.
 fn files(folder: &str) -> Vec<String> {
-    let entries = path("sim/store/src/oracle").join(folder).read_dir().unwrap();
+    let entries = path("sim/store/model/src/oracle").join(folder).read_dir().unwrap();
     let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
     let below = |name: String| match name.split_once('.') {
         Some((_, "rs")) => vec![format!("{folder}{name}")],
@@ -55,8 +55,10 @@ fn demand(lines: &[&str], at: usize) -> String {
 fn reference_of_checks_is_current() {
     let (mut checks, mut exemptions) = (BTreeSet::new(), BTreeSet::new());
     for file in files("") {
-        let (text, link) =
-            (read(&format!("sim/store/src/oracle/{file}")), format!("../store/src/oracle/{file}"));
+        let (text, link) = (
+            read(&format!("sim/store/model/src/oracle/{file}")),
+            format!("../store/model/src/oracle/{file}"),
+        );
         // rustfmt breaks a long declaration here.
         let text = text.replace("=\n    Check::", "= Check::");
         let lines = Vec::from_iter(text.lines());

@@ -249,7 +249,8 @@ mod tests {
     /// node. A new setting does not compile here until it has a value.
     #[test]
     fn each_setting_of_a_plan_reaches_the_node() {
-        let mut plan = ClusterPlan::from_json(include_str!("../canonical.json")).unwrap();
+        let mut plan =
+            ClusterPlan::from_json(include_str!("../../../model/src/plan/canonical.json")).unwrap();
         plan.nodes = [1, 2, 3].map(|zone| plan::NodePlan { zone, ..plan.nodes[0] }).into();
         plan.settings = Settings {
             tls: true,

@@ -8,7 +8,8 @@ use crate::run::{Keeping, run_version};
 
 /// Runs the canonical plan with a dead n3, no requests, and `fields`.
 fn run(replicas: u32, fields: &Value) -> Report {
-    let mut plan: Value = serde_json::from_str(include_str!("../canonical.json")).unwrap();
+    let mut plan: Value =
+        serde_json::from_str(include_str!("../../../model/src/plan/canonical.json")).unwrap();
     (plan["faults"], plan["operations"]) = (json!([]), json!([]));
     plan["outages"] = json!([{"node": "n3", "how": "crash"}]);
     plan["settings"]["replicas"] = replicas.into();

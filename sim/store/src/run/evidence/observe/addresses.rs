@@ -165,7 +165,9 @@ mod tests {
     #[test]
     fn an_operator_waits_only_for_a_lookup_that_a_node_needs() {
         for (is_wiped, lookup_s, waits) in [(true, 4, true), (true, 6, false), (false, 4, false)] {
-            let plan = ClusterPlan::from_json(include_str!("../../canonical.json")).unwrap();
+            let plan =
+                ClusterPlan::from_json(include_str!("../../../../model/src/plan/canonical.json"))
+                    .unwrap();
             let config = Config { seed: 1, wall_start_ms: 0, keep_trace: trace::Keep::All };
             starling_world::run(config, async move {
                 machine::start(machine::add("n1", [10, 0, 0, 1]), move || async move {
@@ -183,7 +185,9 @@ mod tests {
 
     #[test]
     fn two_empty_nodes_are_apart_only_while_their_seed_has_a_fault() {
-        let mut plan = ClusterPlan::from_json(include_str!("../../canonical.json")).unwrap();
+        let mut plan =
+            ClusterPlan::from_json(include_str!("../../../../model/src/plan/canonical.json"))
+                .unwrap();
         plan.founding = serde_json::from_str(r#"{"seeds":["n3"]}"#).unwrap();
         for (wiped, seed_back_s, is_apart) in [(2, 11, true), (2, 9, false), (1, 11, false)] {
             let mut run = Evidence::default();
