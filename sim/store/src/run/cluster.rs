@@ -14,7 +14,6 @@ pub(super) mod processes;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Deref;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -58,7 +57,6 @@ pub(super) struct Cluster {
     /// The machines from which the ring is changed.
     ring_operators: Vec<MachineId>,
     samples: Mutex<Vec<Sample>>,
-    is_hint_limit_lifted: AtomicBool,
     pub(super) founding: Mutex<Founding>,
 }
 
@@ -95,7 +93,6 @@ impl Cluster {
             operators: Mutex::default(),
             ring_operators,
             samples: Mutex::default(),
-            is_hint_limit_lifted: AtomicBool::new(false),
             founding: Mutex::default(),
         });
         task::spawn(sample(Arc::clone(&cluster)));
@@ -144,14 +141,6 @@ impl Cluster {
         SocketAddr::new(address(node), HTTP_PORT)
     }
 
-    /// Lets the running nodes keep any amount of hints.
-    pub(super) fn lift_hint_limit(&self) {
-        self.is_hint_limit_lifted.store(true, Ordering::Relaxed);
-        for node in self.plan.node_numbers() {
-            self.tell(node, Question::LiftHintLimit);
-        }
-    }
-
     /// Restarts the nodes that are of another version, one after the other.
     pub(super) async fn upgrade(self: &Arc<Self>) {
         for node in self.processes.nodes.to_be_upgraded() {
@@ -165,10 +154,6 @@ impl Cluster {
             // One that does not stop is found when it answers no question.
             time::timeout(Duration::from_millis(budget::READY_MS), stopped).await.ok();
             self.release(node);
-            // The new process finds the hints that the old one has kept beyond the limit.
-            if self.is_hint_limit_lifted.load(Ordering::Relaxed) {
-                self.tell(node, Question::LiftHintLimit);
-            }
             let (fault, end_ns) = (Effect::Down.on(node), starling_world::now());
             self.log(Disturbance { fault, start_ns, end_ns });
         }
@@ -234,11 +219,6 @@ impl Cluster {
         let holder = node;
         let row = |(owner, count)| HintsLeft { holder, owner, count };
         Ok(left.into_iter().map(row).collect())
-    }
-
-    /// Sends what has no answer, if `node` runs.
-    pub(super) fn tell(&self, node: NodeNo, order: Question) {
-        self.processes.send(node, order);
     }
 
     pub(super) async fn ask<T>(

@@ -97,7 +97,7 @@ pub(super) async fn run(cluster: &Arc<Cluster>, from_ns: u64) -> Core {
     sleep_until(from_ns + budget::settle_ns(plan)).await;
     give_grace(cluster, || goal::are_beliefs_right(cluster, &nodes)).await;
     // A hint store that the plan has made too small is a fault too, and ends here.
-    cluster.lift_hint_limit();
+    cluster.processes.lift_hint_limit();
     // If a hint's owner has given the key away, all its replicas must take it.
     let has_redirected = !plan.changes.is_empty()
         && goal::hints(cluster, &nodes).await.is_ok_and(|left| !left.is_empty());

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use starling::client::Request;
@@ -28,6 +29,7 @@ pub(crate) struct Processes {
     started: Mutex<BTreeSet<NodeNo>>,
     /// Where each running process takes questions.
     questions: Mutex<BTreeMap<NodeNo, mpsc::UnboundedSender<Question>>>,
+    is_hint_limit_lifted: AtomicBool,
 }
 
 impl Processes {
@@ -42,6 +44,7 @@ impl Processes {
             script_task,
             questions: Mutex::default(),
             started: Mutex::default(),
+            is_hint_limit_lifted: AtomicBool::new(false),
         })
     }
 
@@ -49,12 +52,24 @@ impl Processes {
     pub(crate) fn send(&self, node: NodeNo, question: Question) -> bool {
         lock(&self.questions).get(&node).is_some_and(|process| process.send(question).is_ok())
     }
+
+    /// Lets each process keep any amount of hints. That includes later ones, which find the hints
+    /// that earlier ones have kept.
+    pub(crate) fn lift_hint_limit(&self) {
+        self.is_hint_limit_lifted.store(true, Ordering::Relaxed);
+        for node in self.plan.node_numbers() {
+            self.send(node, Question::LiftHintLimit);
+        }
+    }
 }
 
 impl Servers for Processes {
     fn process(&self, node: NodeNo) -> BoxFuture<'static, String> {
         let (sender, questions) = mpsc::unbounded_channel();
         lock(&self.questions).insert(node, sender);
+        if self.is_hint_limit_lifted.load(Ordering::Relaxed) {
+            self.send(node, Question::LiftHintLimit);
+        }
         let site = Site {
             is_first: lock(&self.started).insert(node),
             plan: Arc::clone(&self.plan),
@@ -91,5 +106,32 @@ impl Probe for Health {
                 Err(error) => Err(error.to_string()),
             }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    /// Each of its processes ends at once, with its first question as the reason.
+    struct Echo;
+
+    impl Nodes for Echo {
+        fn boot(&self, mut site: Site) -> BoxFuture<'static, String> {
+            Box::pin(async move { format!("{:?}", site.questions.try_recv().ok()) })
+        }
+    }
+
+    #[test]
+    fn the_hint_limit_is_lifted_for_running_processes_and_for_later_ones() {
+        let processes = Processes::new(Arc::new(ClusterPlan::draw(1)), Arc::new(Echo), None);
+        let start = || processes.process(NodeNo(1));
+        assert_eq!(start().now_or_never().unwrap(), "None");
+        let running = start();
+        processes.lift_hint_limit();
+        assert_eq!(running.now_or_never().unwrap(), "Some(LiftHintLimit)");
+        assert_eq!(start().now_or_never().unwrap(), "Some(LiftHintLimit)");
     }
 }
