@@ -50,7 +50,7 @@ impl Subject for Store {
         let mut events =
             [events::NODE, events::RARE, events::CLIENTS, events::EXTRAS, events::ORACLE].concat();
         if self.is_mixed() {
-            events.push(events::operator::EarlierVersion::NAME);
+            events.push(events::operator::LastReleaseStarted::NAME);
         }
         let later = plan::fault::MIDDLEBOXES.into_iter().chain(plan::fault::ROUTING);
         let later = later.map(starling_harness::Fault::name).chain([plan::fault::SHORT_IO]);

@@ -39,7 +39,7 @@ starling_events::events! {
     CollectionProbed { left: Option<u32>, bound_ms: u64 } "looks for tombstones that are left";
     ConvergenceProbed { in_time: bool, bound_ms: u64 } "compares all replicas";
     CopyEnded { node: NodeNo } "the second process of n{node} has ended";
-    EarlierVersion { node: NodeNo } "n{node} runs the earlier release";
+    LastReleaseStarted { node: NodeNo } "n{node} runs the last release";
     /// `copy` is the index of the key, and the node.
     FinalCopy { copy: (u32, u32), digest: u64 } "a final copy is read";
     /// `placement` is the zone, and the number of vnodes.

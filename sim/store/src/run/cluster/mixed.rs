@@ -46,10 +46,18 @@ pub(crate) struct Mixed {
 
 #[derive(Default)]
 struct State {
-    /// The number of processes that each node had, and whether the last one is of the earlier
-    /// version.
-    processes: BTreeMap<NodeNo, (u64, bool)>,
+    nodes: BTreeMap<NodeNo, Versions>,
     is_upgraded: bool,
+}
+
+/// What one node has run so far.
+#[derive(Clone, Copy, Default)]
+struct Versions {
+    processes: u64,
+    /// True if its latest process is of the last release.
+    is_old: bool,
+    /// True if any of its processes was.
+    was_old: bool,
 }
 
 impl Mixed {
@@ -57,17 +65,24 @@ impl Mixed {
         Self { seed, before, state: Mutex::default() }
     }
 
-    /// Draws the version of the next process of a node. True: the earlier one.
-    fn is_next_old(&self, site: &Site) -> bool {
-        let node = site.node;
-        let state = &mut *lock(&self.state);
-        let (count, is_last_old) = state.processes.entry(node).or_default();
-        *count += 1;
-        let mut die = Dice::new(self.seed).stream("version", u64::from(node.0), *count);
-        let is_old = !state.is_upgraded && die.chance(50);
+    /// True if the next process of `node` will be of the last release.
+    fn is_next_old(&self, node: NodeNo) -> bool {
+        let state = lock(&self.state);
+        let number = state.nodes.get(&node).map_or(0, |versions| versions.processes) + 1;
+        let mut die = Dice::new(self.seed).stream("version", u64::from(node.0), number);
+        !state.is_upgraded && die.chance(50)
+    }
+
+    /// Counts a new process of `node`. True: it is of the last release.
+    fn start(&self, node: NodeNo, is_copy: bool) -> bool {
+        let is_old = self.is_next_old(node);
+        let mut state = lock(&self.state);
+        let versions = state.nodes.entry(node).or_default();
+        versions.processes += 1;
         // A copy of the node elsewhere says nothing about the node.
-        if site.elsewhere.is_none() {
-            *is_last_old = is_old;
+        if !is_copy {
+            versions.is_old = is_old;
+            versions.was_old |= is_old;
         }
         is_old
     }
@@ -75,10 +90,10 @@ impl Mixed {
 
 impl Nodes for Mixed {
     fn boot(&self, site: Site) -> Pin<Box<dyn Future<Output = String> + Send>> {
-        if !self.is_next_old(&site) {
+        if !self.start(site.node, site.elsewhere.is_some()) {
             return Starling.boot(site);
         }
-        trace::add(events::EarlierVersion { node: site.node }.pack());
+        trace::add(events::LastReleaseStarted { node: site.node }.pack());
         let before = Arc::clone(&self.before);
         Box::pin(async move {
             match prepare(&site).await {
@@ -98,7 +113,32 @@ impl Nodes for Mixed {
     fn to_be_upgraded(&self) -> Vec<NodeNo> {
         let state = &mut *lock(&self.state);
         state.is_upgraded = true;
-        let old = state.processes.iter().filter(|(_, (_, is_old))| *is_old);
+        let old = state.nodes.iter().filter(|(_, versions)| versions.is_old);
         old.map(|(node, _)| *node).collect()
+    }
+
+    fn meets_last_release(&self, node: NodeNo) -> bool {
+        let was_old = lock(&self.state).nodes.get(&node).is_some_and(|versions| versions.was_old);
+        was_old || self.is_next_old(node)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_meets_the_last_release_only_through_its_own_processes() {
+        let mut spared = 0;
+        for seed in 0..40 {
+            let mixed = Mixed::new(seed, Arc::new(|_| Box::pin(std::future::pending())));
+            while !mixed.start(NodeNo(2), false) {}
+            let is_first_old = mixed.start(NodeNo(1), false);
+            let meets = mixed.meets_last_release(NodeNo(1));
+            let is_second_old = mixed.start(NodeNo(1), false);
+            assert_eq!(meets, is_first_old || is_second_old, "seed {seed}");
+            spared += u32::from(!meets);
+        }
+        assert!(spared > 0);
     }
 }

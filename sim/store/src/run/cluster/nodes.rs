@@ -27,6 +27,11 @@ pub(crate) trait Nodes: Send + Sync + 'static {
     fn to_be_upgraded(&self) -> Vec<NodeNo> {
         Vec::new()
     }
+
+    /// True if the last release has run on the directory of `node`, or is the next to open it.
+    fn meets_last_release(&self, _node: NodeNo) -> bool {
+        false
+    }
 }
 
 /// What nodes can do beyond storing and answering.

@@ -144,10 +144,10 @@ impl Faults {
         is_damaged.then_some(()).ok_or(Skipped)
     }
 
-    /// True if `node` can tell each loss in `file` by its file `last-batch`. Release 0.1.2
-    /// does not write that.
+    /// True if `node` can tell each loss in `file` by its file `last-batch`. The last release
+    /// neither writes nor reads that.
     fn must_notice(&self, node: NodeNo, file: Kept) -> bool {
-        if trace::count(events::EarlierVersion::NAME) > 0 {
+        if self.cluster.processes.nodes.meets_last_release(node) {
             return false;
         }
         match file {

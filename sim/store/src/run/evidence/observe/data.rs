@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use starling_world::trace::{Event, Trace};
 
-use crate::events::{EarlierVersion, LossesAccepted, match_event, node, world};
+use crate::events::{LastReleaseStarted, LossesAccepted, match_event, node, world};
 use crate::evidence::Evidence;
 use crate::evidence::data::{Clock, Data, Notes, Spread};
 use crate::evidence::{KeyIndex, ValueId, Words};
@@ -50,7 +50,7 @@ pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {
                     period.end = period.end.min(at_ns);
                 }
             },
-            EarlierVersion => {
+            LastReleaseStarted => {
                 data.last_release.entry(node).or_default().push(at_ns..u64::MAX);
             },
             node::FallbackReplied { key } => {
