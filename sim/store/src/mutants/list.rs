@@ -81,6 +81,7 @@ const REPLICATION: &[Bug] = &[
     ("no-fallbacks-during-a-resize", "sloppy requests are strict while N changes"),
     ("write-answers-one-ack-early", "a write is answered after W-1 acks"),
     ("read-answers-one-reply-early", "a read is answered after R-1 replies"),
+    ("replacement-gives-a-slow-fallback-up", "a sloppy DELETE or `*` ignores a late fallback"),
     ("replacement-skips-the-fallbacks", "a sloppy DELETE or `*` does not look for hints"),
     ("sloppy-read-asks-one-replica", "a sloppy read ignores its R"),
     ("one-node-acks-twice", "two acks of one node both count"),
