@@ -17,8 +17,9 @@
 //!   that the other has not, the object is sent, and the merge comes back. If the answer has no
 //!   room for the merge, it is fetched.
 //! - Recent writes are skipped on both sides: they are still on their way to the other replicas. A
-//!   *thorough* exchange does not skip them. It serves to verify an unverified copy, so it ends
-//!   only when this side holds everything that the other side held at its beginning.
+//!   *thorough* exchange does not skip them. It serves to verify a copy, or to repair it on
+//!   request. So it ends only when this side holds everything that the other side held at its
+//!   beginning.
 //! - An unverified copy sends none of its objects. Those that the other side has not seen are
 //!   [reconciled](super::verification).
 //!

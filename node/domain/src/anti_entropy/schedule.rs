@@ -18,6 +18,8 @@
 //! - Incomplete copies come first, then those that an operator asked for, then the one that is due
 //!   longest. A copy is incomplete if it may lack writes that another one has: it is unverified, or
 //!   N changes.
+//! - An operator's repair covers every write from before the request. So its exchanges are
+//!   thorough, and begin after the request.
 //!
 //! # Verifying a copy
 //!
@@ -118,6 +120,8 @@ struct Comparison {
     begins_here: bool,
     due_at: Instant,
     running: bool,
+    /// An operator asked for it while it was running. That exchange may miss earlier writes.
+    is_requested_again: bool,
     /// Failures in a row.
     failures: u32,
     /// The other side is unverified too, and has sent all that it may send in this exchange.
@@ -209,7 +213,7 @@ pub struct Ended {
 pub struct Batch {
     /// The other side.
     pub with: NodeIndex,
-    /// A copy may be incomplete, so the exchanges must be thorough.
+    /// The exchanges must be thorough: a copy may be incomplete, or an operator has asked for them.
     pub thorough: bool,
     /// At most `ROOTS_MAX` partitions, in the order in which to exchange them.
     pub partitions: Vec<u32>,
@@ -280,6 +284,7 @@ impl Schedule {
                     begins_here: (me < other) == even,
                     due_at: now + wait,
                     running: false,
+                    is_requested_again: false,
                     failures: 0,
                     is_withheld: false,
                     broken_at: None,
@@ -331,6 +336,7 @@ impl Schedule {
             }
             comparison.due_at = comparison.due_at.min(now);
             comparison.reason = comparison.reason.min(Reason::Requested);
+            comparison.is_requested_again = comparison.running;
         }
         self.queues = Queues::of(&self.comparisons);
     }
@@ -390,11 +396,12 @@ impl Schedule {
         let firsts =
             due.clone().filter_map(|(with, reason, mut due)| Some((reason, due.next()?, with)));
         let (reason, _, with) = firsts.filter(|(.., with)| is_ready(NodeIndex(*with))).min()?;
-        let thorough = reason == Reason::Incomplete;
+        let mut thorough = reason != Reason::Periodic;
+        if reason == Reason::Requested && mutant("requested-repair-skips-recent-writes") {
+            thorough = false;
+        }
 
-        let alike = due.filter(|(other, reason, _)| {
-            *other == with && (*reason == Reason::Incomplete) == thorough
-        });
+        let alike = due.filter(|(other, why, _)| *other == with && *why == reason);
         let mut partitions: Vec<u32> =
             alike.flat_map(|(.., due)| due).map(|(_, partition)| partition).collect();
         partitions.sort_unstable();
@@ -486,6 +493,7 @@ impl Schedule {
 
     fn reschedule(&self, comparison: &mut Comparison, now: Instant, ended: Ended) {
         comparison.running = false;
+        let is_requested_again = std::mem::take(&mut comparison.is_requested_again);
         let pause = match ended.outcome {
             Outcome::Equal if mutant("repair-period-is-tripled") => self.period * 9 / 4,
             Outcome::Equal => self.period * 3 / 4,
@@ -509,6 +517,11 @@ impl Schedule {
         if comparison.reason == Reason::Incomplete && !completes {
             // The exchange began before the copy was incomplete, or skipped recent writes.
             comparison.due_at = now + RETRY_MIN;
+            return;
+        }
+        if is_requested_again {
+            comparison.reason = Reason::Requested;
+            comparison.due_at = now;
             return;
         }
         comparison.reason = Reason::Periodic;

@@ -466,6 +466,7 @@ const LIVENESS: &[Bug] = &[
     ("own-pauses-are-never-forgotten", "each pause of a node slows its probes for good"),
     ("long-silence-slows-detection", "a past outage counts in full among the gaps of heartbeats"),
     ("hints-wait-five-times-as-long", "a node looks for hints to deliver a fifth as often"),
+    ("requested-repair-skips-recent-writes", "a requested repair ends without recent writes"),
     ("repair-waits-for-periodic-work", "a requested repair never ends on slow links"),
     ("repair-period-is-tripled", "replicas are compared a third as often"),
     ("late-reply-ends-another-call", "the reply to a call that was given up answers the next one"),

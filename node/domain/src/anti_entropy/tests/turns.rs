@@ -213,6 +213,32 @@ fn only_a_requested_comparison_that_runs_keeps_a_repair_open() {
 }
 
 #[test]
+fn requested_comparison_skips_no_recent_write() {
+    let mut schedule = schedule(NODES[0]);
+    let now = start() + PERIOD;
+    schedule.request(now, Some(9));
+    let requested = schedule.next(now, all).unwrap();
+    assert!(requested.thorough);
+    assert_eq!(requested.partitions, [9]);
+    let periodic = schedule.next(now, |node| node == requested.with).unwrap();
+    assert!(!periodic.thorough);
+}
+
+#[test]
+fn exchange_that_began_before_a_request_does_not_end_the_repair() {
+    let mut schedule = schedule(NODES[0]);
+    let now = start() + PERIOD;
+    let earlier = schedule.next(now, all).unwrap();
+    let is_partner = |node| node == earlier.with;
+    let partition = earlier.partitions[0];
+    schedule.request(now, Some(partition));
+    finish(&mut schedule, now, &earlier, Outcome::Equal);
+    assert!(schedule.is_busy(is_partner));
+    assert_eq!(run(&mut schedule, now, is_partner), [(partition, earlier.with)]);
+    assert!(!schedule.is_busy(is_partner));
+}
+
+#[test]
 fn partition_with_skipped_writes_is_compared_again_soon() {
     let mut schedule = schedule(NODES[0]);
     let now = start() + PERIOD;

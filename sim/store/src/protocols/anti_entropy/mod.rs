@@ -155,10 +155,6 @@ fn urgent_repair(cluster: &mut Cluster, die: &mut Die) {
     let node = die.index(cluster.nodes.len());
     write_some(cluster, &[], die);
     let ring = die.chance(50).then(RingNumber::default);
-    if ring.is_none() {
-        // Only a fill takes recent writes too.
-        cluster.run_for(Duration::from_secs(3));
-    }
     let partitions = partitions_of(cluster, node);
     let owed: Vec<Data> = partitions.iter().map(|at| held_nearby(cluster, node, *at)).collect();
     let now = cluster.journal.now();
