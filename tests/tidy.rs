@@ -186,7 +186,7 @@ fn imports_of_the_guest_kernel_only_go_down() {
 
 /// The modules of the harness, from the bottom up. Each imports only from earlier rows.
 const HARNESS_LAYERS: &[&str] = &[
-    "dice machine catalog secrets",
+    "dice machine catalog secrets sync",
     "text program_output output confinement fault_kinds",
     "effect host twins",
     "plan",

@@ -65,13 +65,7 @@ pub use peers::Peers;
 pub use server::{Caller, Handled, Handler, Promise, Server, ServerCounters};
 pub use status::{PeerCounters, PeerState, PeerStatus};
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
-/// Locks a mutex that guards plain data. A panic under it ends the process, so poison means
-/// nothing.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
+use starling_runtime::sync::lock;
 
 #[cfg(test)]
 #[cfg(not(madsim))]

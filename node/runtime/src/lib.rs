@@ -24,6 +24,7 @@
 //!   even if a later sync succeeds.
 //! - [`rng`]: one generator for each purpose, so that a new random number in one place does not
 //!   change those in another.
+//! - [`sync`]: a lock without poisoning.
 //! - [`signal`]: the request to stop.
 //! - [`event`]: what happens in the server, in a few words. The simulator has it in its trace. In
 //!   production a flight recorder keeps the last 65,536 events in 2 MiB of memory.
@@ -36,6 +37,7 @@ mod interval;
 mod join_set;
 #[cfg(not(madsim))]
 mod real;
+pub mod sync;
 
 #[cfg(not(madsim))]
 pub use real::mutant::mutant;

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -24,6 +24,7 @@ use serde_json::value::RawValue;
 use super::{Exit, Failure, note};
 use crate::client::Request;
 use crate::http::export::{ClusterIdentity, PATH, RANGES};
+use crate::runtime::sync::lock;
 use files::{DataFile, Writer, write_failed};
 use jobs::Jobs;
 use manifest::{Manifest, Range};
@@ -228,9 +229,4 @@ pub(super) fn not_whole(message: String) -> Failure {
 /// Adds a line that says what to do.
 pub(super) fn with_advice(failure: Failure, advice: &str) -> Failure {
     Failure { message: format!("{}\n  {advice}", failure.message), ..failure }
-}
-
-/// Locks `mutex`. If it is poisoned, the panic of the other thread ends the command.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use crate::config::Log;
 use crate::logging;
+use crate::runtime::sync;
 
 /// Several thousand lines. The thread may hold as much again.
 const QUEUE_BYTES_MAX: usize = 1 << 20;
@@ -94,5 +95,5 @@ fn take_lines() -> Vec<u8> {
 }
 
 fn lock() -> MutexGuard<'static, Queue> {
-    QUEUE.lock().unwrap_or_else(PoisonError::into_inner)
+    sync::lock(&QUEUE)
 }

@@ -13,7 +13,7 @@
 //! A client can keep a request open, with `wait=` or with a slow body. Its token is then checked
 //! again, since it may have expired, been revoked, or lost its secret meanwhile.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::HeaderMap;
@@ -25,6 +25,7 @@ use super::problem::Problem;
 use crate::domain::access::rights::{Right, Rights};
 use crate::domain::access::token::{AccessToken, Refused};
 use crate::domain::key::Key;
+use crate::runtime::sync::lock;
 use crate::runtime::time;
 
 /// Longest time between two checks of a waiting request's token. The wall clock may jump.
@@ -178,7 +179,7 @@ pub(super) fn recheck(app: &App, connection: &Connection) -> Result<Option<Durat
     let secrets = app.secrets.get().ok_or_else(|| Problem::bad_access_token(&Refused::Invalid))?;
     let now_s = time::wall_clock_ms() / 1000;
     // A connection has one request at a time, so its last token is that of this request.
-    let last = connection.access_token.lock().unwrap_or_else(PoisonError::into_inner);
+    let last = lock(&connection.access_token);
     let token = last.verify_again(&secrets, now_s).map_err(|refused| {
         app.metrics.http_access_refused.increment();
         Problem::bad_access_token(&refused)
@@ -200,7 +201,6 @@ pub(super) fn token_of(
     // A node that needs access tokens does not start without a secret.
     let secrets = app.secrets.get().ok_or_else(|| Problem::bad_access_token(&Refused::Invalid))?;
     let now_s = time::wall_clock_ms() / 1000;
-    // A panic under the lock would have ended the process.
-    let mut last = connection.access_token.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut last = lock(&connection.access_token);
     last.verify(text.trim(), &secrets, now_s).map_err(|refused| Problem::bad_access_token(&refused))
 }

@@ -8,7 +8,7 @@
 //! credentials.
 
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use axum::http::request::Parts;
 use starling_api::cluster as api;
@@ -17,6 +17,7 @@ use super::App;
 use super::access::{Needs, token_of};
 use super::connections::Connection;
 use crate::config::Config;
+use crate::runtime::sync::lock;
 use crate::runtime::time::{self, Instant};
 
 /// Begins the paths that commands use.
@@ -55,14 +56,13 @@ impl Transition {
             return;
         }
         app.metrics.http_transition_unready.increment();
-        // A panic under the lock would have ended the process.
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = lock(&self.last);
         *last = Some((time::now(), connection.client));
     }
 
     /// What `GET /v1/cluster` says of it.
     pub(super) fn status(&self, app: &App) -> api::Transition {
-        let last = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = *lock(&self.last);
         let since = last.map_or(self.began, |(at, _)| at);
         api::Transition {
             unready_requests: app.metrics.http_transition_unready.get(),

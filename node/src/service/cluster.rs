@@ -39,6 +39,7 @@ use super::base::worker::listed;
 use crate::domain::membership::Health;
 use crate::domain::ring::{NodeIndex, PartitionId, ReplicaId, Ring, RingNumber};
 use crate::rpc::Peer;
+use crate::runtime::sync::lock;
 
 /// Members with a newer ring that are remembered. One of them is enough, unless it is slow.
 const NEWER_MAX: usize = 8;
@@ -162,7 +163,7 @@ impl Cluster {
 
     /// Notes that the member called `name` has a newer ring.
     pub(crate) fn note_newer_ring(&self, name: &str) {
-        let mut newer = self.newer.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut newer = lock(&self.newer);
         if newer.len() < NEWER_MAX && !newer.iter().any(|known| known == name) {
             newer.push_back(name.to_owned());
         }
@@ -173,7 +174,7 @@ impl Cluster {
     /// it does not answer and is noted again, the others come before it.
     pub(crate) async fn newer_ring(&self) -> String {
         loop {
-            let newer = self.newer.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+            let newer = lock(&self.newer).pop_front();
             match newer {
                 Some(name) => return name,
                 None => self.newer_heard.notified().await,

@@ -23,7 +23,7 @@ pub mod roster;
 pub mod starting;
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -43,6 +43,7 @@ use crate::domain::ring::RingNumber;
 use crate::rpc::{Peers, local_time};
 use crate::runtime::net::UdpSocket;
 use crate::runtime::rng::{self, Rng};
+use crate::runtime::sync::lock;
 use crate::runtime::time;
 use crate::runtime::{mutant, rare, task};
 
@@ -444,12 +445,11 @@ impl Inner {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        // A panic in any task ends the process, so no state is half changed.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     fn seeds(&self) -> MutexGuard<'_, Vec<Seed>> {
-        self.seeds.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.seeds)
     }
 
     fn view(&self, name: &str) -> Option<View> {

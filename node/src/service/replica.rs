@@ -29,7 +29,7 @@
 
 use std::future::Future;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -50,6 +50,7 @@ use crate::domain::mint::Minter;
 use crate::domain::object::{Content, Object};
 use crate::domain::policy::{Policies, Policy};
 use crate::domain::refusal::Refusal;
+use crate::runtime::sync::lock;
 use crate::runtime::{rng, time};
 use crate::storage::{Engine, LocalCopy, ReserveError, Ticket};
 
@@ -330,12 +331,6 @@ fn losses(engine: &Engine) -> u64 {
 /// The wall clock in Unix seconds.
 fn now_s() -> u64 {
     time::wall_clock_ms() / 1000
-}
-
-/// Locks `mutex`. A poisoned lock means that a task panicked, which ends the process. Until then
-/// the data is whole: no panic can happen between two changes that belong together.
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The bytes of key and value together: what `limits.pair_bytes` bounds.

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 use std::path::Path;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex as StdMutex, PoisonError};
+use std::sync::{Arc, Mutex as StdMutex};
 use std::{fmt, io};
 
 use tokio::sync::Mutex;
@@ -39,6 +39,7 @@ use starling_domain::knob;
 use starling_domain::object::Object;
 use starling_domain::recovery::Evidence;
 use starling_runtime::fs::{self, FileLock};
+use starling_runtime::sync;
 use starling_runtime::{mutant, task};
 
 /// The file that an open engine holds locked.
@@ -276,7 +277,7 @@ impl Engine {
 impl Engine {
     /// The node that lives in the folder, and its generation.
     pub fn identity(&self) -> Identity {
-        *self.identity.lock().unwrap_or_else(PoisonError::into_inner)
+        *sync::lock(&self.identity)
     }
 
     /// Notes durably that the folder belongs to the member `name`, if it belongs to none yet.
@@ -306,7 +307,7 @@ impl Engine {
         let renewing = task::spawn(async move {
             let mut file = file.lock().await;
             let renewed = file.as_mut().ok_or(RenewError::Closed)?.renew().await?;
-            *identity.lock().unwrap_or_else(PoisonError::into_inner) = renewed;
+            *sync::lock(&identity) = renewed;
             Ok(renewed)
         });
         renewing.await.unwrap_or(Err(RenewError::Closed))
@@ -323,7 +324,7 @@ impl Engine {
         let raising = task::spawn(async move {
             let mut file = file.lock().await;
             let raised = file.as_mut().ok_or(RenewError::Closed)?.raise(past).await?;
-            *identity.lock().unwrap_or_else(PoisonError::into_inner) = raised;
+            *sync::lock(&identity) = raised;
             Ok(raised.generation)
         });
         raising.await.unwrap_or(Err(RenewError::Closed))

@@ -6,11 +6,12 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use super::small::Kind;
 use super::{Engine, OpenError};
 use starling_domain::codec::{DecodeError, Decoder, Encode};
+use starling_runtime::sync::lock;
 
 const FILE: &str = "incomplete";
 const TEMP: &str = "incomplete.tmp";
@@ -25,7 +26,7 @@ const KIND: Kind = Kind {
 impl Engine {
     /// The incomplete partitions, locked.
     pub fn incomplete(&self) -> MutexGuard<'_, BTreeSet<u32>> {
-        self.incomplete.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.incomplete)
     }
 
     /// Reads the file. If it is damaged, all of the ring's `partitions` are incomplete.

@@ -16,7 +16,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::oneshot;
 
@@ -26,6 +26,7 @@ use starling_domain::codec::{DecodeError, Decoder};
 use starling_domain::key::Key;
 use starling_domain::object::Object;
 use starling_runtime::fs::{self, DirEntry, File, OpenMode};
+use starling_runtime::sync::lock;
 
 /// The name of the folder in a data folder.
 pub const FOLDER: &str = "quarantine";
@@ -94,7 +95,7 @@ impl Engine {
             return Ok(());
         }
         let (quarantine, (written, outcome)) = (self.quarantine.clone(), oneshot::channel());
-        quarantine.waiting.lock().unwrap_or_else(PoisonError::into_inner).push((entries, written));
+        lock(&quarantine.waiting).push((entries, written));
         self.in_folder(async move {
             quarantine.add_waiting().await;
             Ok(())
@@ -131,7 +132,7 @@ impl Quarantine {
     }
 
     fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.counts)
     }
 
     async fn create(&self) -> io::Result<()> {
@@ -177,8 +178,7 @@ impl Quarantine {
     }
 
     async fn add_waiting(&self) {
-        let waiting =
-            std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner));
+        let waiting = std::mem::take(&mut *lock(&self.waiting));
         let (entries, callers): (Vec<_>, Vec<_>) = waiting.into_iter().unzip();
         let outcome = self.add_values(&entries.concat()).await;
         for caller in callers {

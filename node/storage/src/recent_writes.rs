@@ -6,9 +6,10 @@
 //! first one since, and the latest. A hole spares all three only if it lies between two looks.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use starling_runtime::fs::{self, FileId};
+use starling_runtime::sync::lock;
 
 /// The magic and the checksum of a batch or an edit, or the magic of a file.
 pub(crate) const EXCERPT_BYTES: usize = 8;
@@ -91,7 +92,7 @@ impl RecentWrites {
     }
 
     fn lock(&self) -> MutexGuard<'_, NewestFile> {
-        self.newest.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.newest)
     }
 }
 

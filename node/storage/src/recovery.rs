@@ -8,7 +8,7 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use tokio::sync::Notify;
 
@@ -19,6 +19,7 @@ use super::{Engine, OpenError};
 use starling_domain::event;
 use starling_domain::knob;
 use starling_domain::recovery::{DirectoryState, Evidence};
+use starling_runtime::sync::lock;
 use starling_runtime::{fs, mutant};
 
 const FILE: &str = "recovery";
@@ -72,7 +73,7 @@ impl Recovery {
     }
 
     fn states(&self) -> MutexGuard<'_, States> {
-        self.states.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.states)
     }
 }
 

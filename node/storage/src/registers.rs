@@ -10,12 +10,13 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::Bound;
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use super::small::Kind;
 use super::{Engine, OpenError, WriteError};
 use starling_domain::codec::{DecodeError, Decoder, Encode};
 use starling_domain::knob;
+use starling_runtime::sync::lock;
 
 const FILE: &str = "registers";
 const TEMP: &str = "registers.tmp";
@@ -44,7 +45,7 @@ pub struct Registers {
 impl Engine {
     /// The content of the file, locked.
     pub fn registers(&self) -> MutexGuard<'_, Registers> {
-        self.registers.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.registers)
     }
 
     /// Reads the file. Returns the linearizable buckets that it names; `None`: the folder has had

@@ -8,12 +8,13 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use super::small::Kind;
 use super::{Engine, OpenError};
 use starling_domain::codec::{DecodeError, Decoder, Encode};
 use starling_domain::tombstones::watermark::Watermark;
+use starling_runtime::sync::lock;
 use starling_runtime::{mutant, time};
 
 const FILE: &str = "watermarks";
@@ -38,7 +39,7 @@ pub(super) struct Watermarks {
 
 impl Engine {
     fn watermarks(&self) -> MutexGuard<'_, Watermarks> {
-        self.watermarks.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.watermarks)
     }
 
     /// Reads the file. A folder without one may be of a release that kept none, so its `verified`

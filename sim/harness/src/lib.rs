@@ -78,6 +78,7 @@ pub mod shrink;
 pub mod subject;
 mod summary;
 pub mod sweep;
+mod sync;
 #[cfg_attr(not(madsim), expect(dead_code, reason = "only simulated runs use all of it"))]
 mod system;
 pub mod testing;
@@ -128,6 +129,7 @@ pub mod internal {
     pub use crate::secrets::{SECRET_BYTES_MIN, hide_values};
     pub use crate::summary::tolerated::KnownFailure;
     pub use crate::sweep::watch::tell_early;
+    pub use crate::sync::lock;
     pub use crate::system::describe::clients::explain;
     pub use crate::system::describe::control::{AnyScript, Command, with_causes};
     pub use crate::system::describe::job::Job;

@@ -9,8 +9,10 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::ptr::{self, null_mut};
+use std::sync::Mutex;
 use std::sync::atomic::{Ordering, compiler_fence};
-use std::sync::{Mutex, PoisonError};
+
+use crate::sync::lock;
 
 /// Sizes of small blocks are multiples of this, and so are their addresses.
 const GRAIN: usize = 16;
@@ -124,7 +126,7 @@ impl Heap {
         if TESTAMENT.try_with(|_| ()).is_err() {
             return false;
         }
-        let mut all = LEFT.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = lock(&LEFT);
         let Some(Left(left)) = all.iter_mut().find_map(Option::take) else { return false };
         self.swap(&left);
         true
@@ -133,7 +135,7 @@ impl Heap {
 
 impl Drop for Testament {
     fn drop(&mut self) {
-        let mut all = LEFT.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = lock(&LEFT);
         if let Some(place) = all.iter_mut().find(|place| place.is_none()) {
             HEAP.with(|heap| heap.swap(&place.insert(Left(Heap::new())).0));
         }

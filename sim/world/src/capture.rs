@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use bytes::Bytes;
 
 use crate::net::connection::ConnId;
 use crate::net::kernel::{InFlight, Packet};
+use crate::sync::lock;
 use crate::world::World;
 
 /// The most memory that a capture takes.
@@ -87,7 +88,7 @@ pub enum Kind {
 static LAST: Mutex<Option<Capture>> = Mutex::new(None);
 
 fn last<T>(access: impl FnOnce(&mut Option<Capture>) -> T) -> T {
-    access(&mut LAST.lock().unwrap_or_else(PoisonError::into_inner))
+    access(&mut lock(&LAST))
 }
 
 /// Records the last world that `run` starts.

@@ -79,6 +79,8 @@ mod slab;
 #[cfg(madsim)]
 pub mod spin;
 #[cfg(madsim)]
+pub mod sync;
+#[cfg(madsim)]
 pub mod system;
 #[cfg(madsim)]
 pub mod tap;

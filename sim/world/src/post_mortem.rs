@@ -2,7 +2,7 @@
 //! changes the run.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::task::{Context, Poll};
 
 use crate::aim::Aims;
@@ -10,6 +10,7 @@ use crate::debugger::{Exit, Visit};
 use crate::disk::{Content, Disk, Loss, Snapshot};
 use crate::net::dead::DeadConnection;
 use crate::process::MachineId;
+use crate::sync::lock;
 use crate::volume::{self, Volume};
 use crate::world::{Waiters, World};
 
@@ -61,7 +62,7 @@ pub struct Disks {
 static UNTIL: Mutex<Option<(u64, Disks)>> = Mutex::new(None);
 
 fn request<T>(access: impl FnOnce(&mut Option<(u64, Disks)>) -> T) -> T {
-    access(&mut UNTIL.lock().unwrap_or_else(PoisonError::into_inner))
+    access(&mut lock(&UNTIL))
 }
 
 /// Stops the world that `run` starts at `until_ns`. To `run`, that looks like a panic.

@@ -1,9 +1,11 @@
 //! Shows another process how far the run is, and what it is busy with. No run depends on it.
 
 use std::cell::Cell;
+use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Mutex, PoisonError};
+
+use crate::sync::lock;
 
 /// The simulated time in nanoseconds, and the words of a [`Label`].
 pub type Cells = (AtomicU64, [AtomicU64; 8]);
@@ -27,7 +29,7 @@ impl Label {
 
 /// Lets the later runs of this process write to `cells`.
 pub fn attach(cells: &'static Cells) {
-    *ATTACHED.lock().unwrap_or_else(PoisonError::into_inner) = Some(cells);
+    *lock(&ATTACHED) = Some(cells);
 }
 
 /// Says what runs from now on.
@@ -39,7 +41,7 @@ pub fn show(label: &Label) {
 }
 
 pub(crate) fn begin() {
-    OF_RUN.set(*ATTACHED.lock().unwrap_or_else(PoisonError::into_inner));
+    OF_RUN.set(*lock(&ATTACHED));
 }
 
 pub(crate) fn beat(now_ns: u64) {

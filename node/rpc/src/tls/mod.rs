@@ -43,7 +43,7 @@ pub mod validity;
 mod verify;
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use rustls::client::Resumption;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -60,6 +60,7 @@ pub use handshakes::Handshakes;
 pub use own_certificate::{OwnCertificate, OwnCertificateError};
 use starling_domain::access::secret::{Secret, Secrets};
 use starling_runtime::net::TcpStream;
+use starling_runtime::sync::lock;
 use stream::Opened;
 pub use stream::Stream;
 
@@ -133,8 +134,7 @@ impl Tls {
 
     fn configs(&self) -> Configs {
         let Inner { options, state } = &*self.inner;
-        // A panic under the lock would have ended the process.
-        let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(state);
         if state.secrets.has_changed().unwrap_or(false) {
             let secrets = state.secrets.borrow_and_update().clone();
             match Configs::new(&secrets, options) {

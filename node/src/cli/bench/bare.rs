@@ -1,7 +1,7 @@
 //! The bare server: axum and a map in memory. It shows how fast a node could be if it did no work.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::Router;
@@ -14,6 +14,7 @@ use clap::Args;
 use super::BenchError;
 use crate::http::server::{Limits, Server};
 use crate::runtime::net::TcpListener;
+use crate::runtime::sync::lock;
 use crate::service::base::metrics::Metrics;
 
 /// Run the bare server.
@@ -56,11 +57,11 @@ async fn read(
     State(map): State<Map>,
     Path(key): Path<(String, String)>,
 ) -> Result<Bytes, StatusCode> {
-    let map = map.lock().unwrap_or_else(PoisonError::into_inner);
+    let map = lock(&map);
     map.get(&key).cloned().ok_or(StatusCode::NOT_FOUND)
 }
 
 async fn write(State(map): State<Map>, Path(key): Path<(String, String)>, value: Bytes) {
     let value = Bytes::copy_from_slice(&value);
-    map.lock().unwrap_or_else(PoisonError::into_inner).insert(key, value);
+    lock(&map).insert(key, value);
 }

@@ -3,12 +3,13 @@
 //! They take 200 KB of memory. In simulation they are not sampled: a run has gauges of its own.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use super::line::{Clock, Line};
 use crate::domain::membership::Health;
 use crate::http::App;
+use crate::runtime::sync::lock;
 use crate::runtime::time::{self, Instant};
 
 /// Time between two samples.
@@ -74,8 +75,7 @@ impl Gauges {
     }
 
     fn lock(&self) -> MutexGuard<'_, Samples> {
-        // A panic anywhere ends the process.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

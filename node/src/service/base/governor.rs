@@ -19,13 +19,14 @@
 //! gives up a share of its time, not bytes, and none at all when level 0 is full: writes would
 //! stop.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::metrics::{KINDS, Metrics};
 use crate::domain::budget::Budget;
 use crate::domain::client_latency::{LatencyWatch, any_slow};
 use crate::domain::throttle::{Limits, Throttle, Turn};
+use crate::runtime::sync::lock;
 use crate::runtime::time::{self, Instant};
 
 /// Differences of clients' latencies up to this are noise.
@@ -128,9 +129,4 @@ impl Governor {
             clients_wait: throttle.is_slowed(),
         }
     }
-}
-
-/// A poisoned lock means that a task panicked, which ends the process.
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,9 +1,10 @@
 //! Lets the requests for one key run one at a time, in the order of their arrival.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::domain::key::Key;
+use crate::runtime::sync::lock;
 
 /// A queue for each key that has requests. Each request leaves a `T` for the next.
 #[derive(Default)]
@@ -39,7 +40,7 @@ impl<T> Turns<T> {
     }
 
     fn queues(&self) -> MutexGuard<'_, BTreeMap<Key, Queue<T>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

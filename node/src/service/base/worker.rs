@@ -14,10 +14,11 @@
 //! The node starts them as one list, shows them in `GET /v1/cluster/work` and `starling status`,
 //! and stops them together. How fast they work is up to the [`governor`](super::governor).
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use futures_util::future::{self, BoxFuture};
 
+use crate::runtime::sync::lock;
 use crate::runtime::task::{self, JoinHandle};
 use crate::storage::Engine;
 
@@ -76,8 +77,7 @@ impl Tasks {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Vec<JoinHandle<()>>> {
-        // A panic anywhere ends the process.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Which members are [slow](crate::domain::slowness), as this node sees them.
 
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use super::view::{Link, View};
@@ -8,6 +8,7 @@ use crate::domain::ring::NodeIndex;
 use crate::domain::slowness::{Latency, lag_of_most, stands_out};
 use crate::rpc::Peer;
 use crate::runtime::mutant;
+use crate::runtime::sync::lock;
 use crate::runtime::time::{self, Instant};
 
 /// The kinds of calls whose latencies are compared.
@@ -53,7 +54,7 @@ impl Drop for CallTimer {
 
 impl Link {
     fn latency(&self, kind: CallKind) -> MutexGuard<'_, Latency> {
-        self.latencies[kind as usize].lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.latencies[kind as usize])
     }
 }
 

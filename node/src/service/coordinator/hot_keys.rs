@@ -10,11 +10,12 @@
 //! (2005), "Space-Saving".
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use crate::domain::key::Key;
+use crate::runtime::sync::lock;
 use crate::runtime::time::{self, Instant};
 
 /// Number of keys that are shown.
@@ -101,8 +102,7 @@ impl HotKeys {
     }
 
     fn count(&self, now: Instant, key: &Key, is_read: bool) {
-        // A panic anywhere ends the process.
-        let mut tables = self.tables.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tables = lock(&self.tables);
         tables.turn(now);
         tables.present.count(key, is_read);
     }
@@ -113,7 +113,7 @@ impl HotKeys {
     }
 
     fn hottest_at(&self, now: Instant) -> Hottest {
-        let mut tables = self.tables.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tables = lock(&self.tables);
         tables.turn(now);
         tables.hottest(now)
     }

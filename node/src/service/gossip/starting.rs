@@ -6,7 +6,7 @@
 //! process answers, or its gossip comes from another cluster or has another secret. If gossip does
 //! not show the reason, a call over TCP may.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::{Gossip, Seed};
@@ -14,6 +14,7 @@ use crate::config::Config;
 use crate::domain::membership::DropReason;
 use crate::rpc::identity::LocalInfo;
 use crate::rpc::probe;
+use crate::runtime::sync::lock;
 use crate::runtime::task::{self, JoinHandle};
 use crate::runtime::time;
 
@@ -76,7 +77,7 @@ impl Progress {
     /// What the node waits for now.
     pub(crate) fn waiting_for(&self) -> WaitingFor {
         let founders = self.gossip.missing(&self.founders).into_iter().map(str::to_owned).collect();
-        let seeds = self.silent_seeds.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let seeds = lock(&self.silent_seeds).clone();
         let is_alone = self.joins_cluster && self.gossip.newest_ring().is_none();
         WaitingFor { is_alone, founders, seeds }
     }
@@ -92,7 +93,7 @@ impl Progress {
             let reason = reason(&seed, local).await;
             silent.push(SilentSeed { address: seed.address, reason });
         }
-        *self.silent_seeds.lock().unwrap_or_else(PoisonError::into_inner) = silent;
+        *lock(&self.silent_seeds) = silent;
     }
 }
 

@@ -32,7 +32,7 @@ mod delivery;
 mod owners;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -44,6 +44,7 @@ use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{DatacenterId, ReplicaId, RingNumber};
 use crate::rpc::Peer;
+use crate::runtime::sync::lock;
 use crate::runtime::time;
 use crate::service::base::governor::Governor;
 use crate::service::base::metrics::Metrics;
@@ -208,8 +209,7 @@ struct Shared {
 
 impl Shared {
     fn progress(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, Progress>> {
-        // A panic anywhere ends the process.
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.progress)
     }
 }
 

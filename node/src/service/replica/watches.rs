@@ -13,7 +13,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::Notify;
 
@@ -24,6 +24,7 @@ use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::ReplicaId;
 use crate::rpc::message::{RequestHead, Watch};
+use crate::runtime::sync::lock;
 use crate::runtime::{mutant, time};
 use crate::storage::LocalCopy;
 
@@ -57,8 +58,7 @@ impl Watches {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Arc<Notify>>> {
-        // A panic anywhere ends the process.
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.keys)
     }
 
     /// Wakes the requests that wait for `key`, which has changed.

@@ -7,13 +7,14 @@
 //!   begun, and the config can still correct it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
 use crate::domain::event;
 use crate::runtime::mutant;
+use crate::runtime::sync::lock;
 use crate::runtime::time::{self, Instant};
 use crate::service::base::worker::{Status, Tasks, Worker};
 use crate::service::replica::policies::{BucketPolicies, Start};
@@ -54,8 +55,7 @@ impl Shared {
     }
 
     fn obstacles(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
-        // A panic anywhere ends the process.
-        self.obstacles.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.obstacles)
     }
 
     async fn follow_config(self: Arc<Self>, mut is_saved: bool) {

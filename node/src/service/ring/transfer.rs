@@ -30,6 +30,7 @@ use crate::rpc::CallError;
 use crate::rpc::message::Call;
 use crate::rpc::message::register::GetStanding;
 use crate::rpc::message::ring::{PARTITIONS_MAX, TakeOver, Taken, TakenBy, Want, WasTaken};
+use crate::runtime::sync::lock;
 use crate::runtime::time::Instant;
 use crate::runtime::{rng, time};
 use crate::service::base::governor::Governor;
@@ -146,8 +147,7 @@ impl Mover {
     }
 
     fn token(&self) -> u64 {
-        // A panic anywhere ends the process.
-        let mut tokens = self.tokens.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut tokens = lock(&self.tokens);
         tokens.next_u64()
     }
 

@@ -23,7 +23,7 @@ mod ticket;
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -37,6 +37,7 @@ use super::log::format::Batch;
 use super::log::replay::Segment;
 use super::stats::Stats;
 use starling_runtime::mutant;
+use starling_runtime::sync::lock;
 use starling_runtime::time::{self, Instant};
 
 /// Callers that wait for batch n wait on element n modulo this: so the end of a batch does not wake
@@ -86,8 +87,7 @@ impl Commits {
     }
 
     fn lock(&self) -> MutexGuard<'_, Pending> {
-        // A panic anywhere ends the process.
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.pending)
     }
 
     /// Runs `change` under the lock, then wakes the log writer if the change asks for that.

@@ -16,7 +16,7 @@
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::{LOOK_EVERY, TICK};
 use crate::Engine;
@@ -26,6 +26,7 @@ use starling_domain::event;
 use starling_domain::key::Key;
 use starling_domain::object::{Content, Object};
 use starling_domain::refusal::Refusal;
+use starling_runtime::sync::lock;
 use starling_runtime::{fs, mutant, time};
 
 /// Room for about a million deletes.
@@ -112,7 +113,7 @@ impl Headroom {
     }
 
     fn account(&self) -> MutexGuard<'_, Option<Account>> {
-        self.account.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.account)
     }
 }
 

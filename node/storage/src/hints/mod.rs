@@ -13,7 +13,7 @@ mod clock;
 pub(super) mod kept;
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::BytesMut;
 
@@ -33,6 +33,7 @@ use starling_domain::event;
 use starling_domain::key::{Key, murmur3};
 use starling_domain::knob;
 use starling_domain::object::Object;
+use starling_runtime::sync::lock;
 
 /// Hints that are copied or removed at most while the lock is held once.
 const HINT_STEP: usize = 256;
@@ -126,8 +127,7 @@ impl HintStore {
     }
 
     fn lock(&self) -> MutexGuard<'_, Hints> {
-        // A panic anywhere ends the process.
-        self.hints.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.hints)
     }
 
     /// Now, by the clock by which hints age.

@@ -28,7 +28,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use bytes::{Bytes, BytesMut};
 
@@ -37,6 +37,7 @@ use super::files::FileCache;
 use starling_domain::event;
 use starling_domain::hash::fmix64;
 use starling_runtime::rare;
+use starling_runtime::sync::lock;
 
 /// Least size of a shard. With fewer than a few hundred blocks, its queues are too short to tell
 /// which blocks are read often.
@@ -156,11 +157,6 @@ impl BlockCache {
         let number = hash(id) % self.shards.len() as u64;
         lock(&self.shards[number as usize])
     }
-}
-
-/// Locks a shard. Poisoning is ignored: a panic ends the node anyway.
-fn lock<T>(shard: &Mutex<T>) -> MutexGuard<'_, T> {
-    shard.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn hash((table, offset): BlockId) -> u64 {

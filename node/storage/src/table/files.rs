@@ -8,10 +8,11 @@ use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use starling_domain::event;
 use starling_runtime::fs::{File, OpenMode};
+use starling_runtime::sync::lock;
 use starling_runtime::{net, rare, task};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -105,7 +106,7 @@ impl FileCache {
 
 impl Slot {
     pub(super) fn file(&self) -> MutexGuard<'_, Option<Arc<OpenFile>>> {
-        self.file.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.file)
     }
 }
 

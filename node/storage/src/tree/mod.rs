@@ -27,7 +27,7 @@ pub(super) mod store;
 pub(super) mod version;
 
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::{Bytes, BytesMut};
 use tokio::sync::Notify;
@@ -44,6 +44,7 @@ use starling_domain::event;
 use starling_domain::key::Key;
 use starling_domain::object::Object;
 use starling_runtime::mutant;
+use starling_runtime::sync::lock;
 
 /// Memtables that wait to become tables, at most, besides those of a start.
 const SEALED_MAX: usize = 2;
@@ -191,8 +192,7 @@ impl Tree {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Memory> {
-        // A panic anywhere ends the process.
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.memory)
     }
 
     /// Refuses reads from here on.

@@ -14,7 +14,7 @@
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use tokio::sync::Notify;
@@ -27,6 +27,7 @@ use crate::verified::ranges::{TokenRange, UnverifiedRanges};
 use crate::verified::salvage::Damage;
 use starling_domain::key::Key;
 use starling_domain::object::Object;
+use starling_runtime::sync::lock;
 
 /// A key is seldom in the range of more tables than this.
 const CANDIDATES: usize = 24;
@@ -49,7 +50,7 @@ pub(crate) struct ObsoleteFiles {
 
 impl ObsoleteFiles {
     fn paths(&self) -> MutexGuard<'_, Vec<PathBuf>> {
-        self.paths.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.paths)
     }
 
     fn push(&self, path: PathBuf) {

@@ -21,9 +21,10 @@ pub(super) mod salvage;
 pub(super) mod written_since;
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use starling_domain::event;
+use starling_runtime::sync::lock;
 use tokio::sync::{Notify, oneshot};
 
 use self::ranges::{TokenRange, UnverifiedRanges};
@@ -78,8 +79,7 @@ impl Verification {
     }
 
     fn lock(&self) -> MutexGuard<'_, Changes> {
-        // A panic anywhere ends the process.
-        self.changes.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.changes)
     }
 
     /// How often damage was met since the start.

@@ -12,7 +12,9 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
+
+use starling_world::sync::lock;
 
 use serde::{Deserialize, Serialize};
 
@@ -79,7 +81,7 @@ pub fn record() {
 /// Takes what was noted since the last call.
 pub fn take_recorded() -> Uses {
     let Some(all) = RECORDED.get() else { return Uses::new() };
-    std::mem::take(&mut all.lock().unwrap_or_else(PoisonError::into_inner))
+    std::mem::take(&mut lock(all))
 }
 
 /// Shows `snapshot` in place of the host's files, for the rest of this process.
@@ -95,7 +97,7 @@ pub fn replacement() -> Option<&'static Snapshot> {
 /// Notes a use of `path`. `None`: the host has to answer it.
 fn source(path: &Path, how: Use) -> Option<&'static Snapshot> {
     if let Some(all) = RECORDED.get() {
-        all.lock().unwrap_or_else(PoisonError::into_inner).insert((path.into(), how));
+        lock(all).insert((path.into(), how));
     }
     replacement()
 }

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::io::{self, BufRead as _};
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
+
+use crate::sync::lock;
 
 use serde::{Deserialize, Serialize};
 
@@ -66,11 +68,11 @@ pub fn note_folder(path: &Path, names: BTreeSet<&OsString>) {
 /// Notes a [`TimedWork`] for the plan of a failure.
 pub fn note_timed_work(reading: u64, at_ns: u64, seconds: u32) {
     let work = TimedWork { reading, at_ns, seconds };
-    NOTED.lock().unwrap_or_else(PoisonError::into_inner).timed_work.push(work);
+    lock(&NOTED).timed_work.push(work);
 }
 
 fn note(path: &Path, input: Input) {
-    let Inputs { files: all, .. } = &mut *NOTED.lock().unwrap_or_else(PoisonError::into_inner);
+    let Inputs { files: all, .. } = &mut *lock(&NOTED);
     let mut name = path.to_string_lossy().into_owned();
     // Two machines may have different files at one path.
     while all.get(&name).is_some_and(|known| known.bare() != input.bare()) {
@@ -85,13 +87,13 @@ impl Inputs {
     /// Takes what was noted since the last call.
     #[cfg(madsim)]
     pub(crate) fn take() -> Self {
-        std::mem::take(&mut NOTED.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut lock(&NOTED))
     }
 
     /// Notes those of a shared start, before the run in this process reads any.
     #[cfg(madsim)]
     pub(crate) fn note_again(&self) {
-        NOTED.lock().unwrap_or_else(PoisonError::into_inner).timed_work.extend(&self.timed_work);
+        lock(&NOTED).timed_work.extend(&self.timed_work);
         self.files
             .iter()
             .for_each(|(name, input)| note(name.as_ref(), Input::Shared(input.clone().into())));

@@ -3,7 +3,9 @@
 //! A guest that times ever more work gets simulated time once that work is long in real time. The
 //! plan of a failure records when that was, and a replay follows it on a host of any speed.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
+
+use crate::sync::lock;
 
 use serde::{Deserialize, Serialize};
 
@@ -23,10 +25,10 @@ static FOLLOWED: Mutex<Option<Vec<TimedWork>>> = Mutex::new(None);
 
 /// Makes later runs of this process and its children follow a recording. `None`: the host decides.
 pub(crate) fn follow(recording: Option<Vec<TimedWork>>) {
-    *FOLLOWED.lock().unwrap_or_else(PoisonError::into_inner) = recording;
+    *lock(&FOLLOWED) = recording;
 }
 
 /// The recording that this run follows.
 pub fn followed() -> Option<Vec<TimedWork>> {
-    FOLLOWED.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    lock(&FOLLOWED).clone()
 }

@@ -27,7 +27,7 @@ pub(crate) mod trial;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use starling_world::process::MachineId;
@@ -41,6 +41,7 @@ use crate::plan::{Plan, Reseed, Stage};
 use crate::report::{Finding, Report, STEPS_DROPPED, Verdict};
 use crate::subject::Keeping;
 use crate::summary::overlaps::Span;
+use crate::sync::lock;
 
 pub use cluster::{Cluster, Death, Probe, READY_MS, Servers, address, host, observer_address};
 pub(crate) use course::Course;
@@ -374,10 +375,4 @@ pub fn start_on<T: Send + 'static>(
 #[doc(hidden)]
 pub async fn sleep_until(at_ns: u64) {
     time::sleep(Duration::from_nanos(at_ns.saturating_sub(starling_world::now()))).await;
-}
-
-/// Locks a mutex that only one thread uses.
-#[doc(hidden)]
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,10 +1,11 @@
 //! Turns a run that may panic into a report.
 
 use std::panic::{self, AssertUnwindSafe, PanicHookInfo};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use super::process::Muted;
 use crate::report::{Finding, Location, Report, Verdict};
+use crate::sync::lock;
 
 /// A run with this event has ended at a limit of the simulation. Its program is not to blame.
 const NOT_SIMULATED: &str = "not_simulated";
@@ -27,7 +28,7 @@ pub fn guarded_with<T>(run: impl FnOnce() -> (Report, T)) -> (Report, Option<T>)
     panic::set_hook(Box::new(move |info| {
         let failure = failure(info);
         let is_plain = failure.is_none();
-        let noted = || noted.lock().unwrap_or_else(PoisonError::into_inner);
+        let noted = || lock(&noted);
         noted().first.get_or_insert_with(|| failure.unwrap_or_else(|| describe(info)));
         noted().muted = None;
         if backtraces && is_plain {
@@ -41,7 +42,7 @@ pub fn guarded_with<T>(run: impl FnOnce() -> (Report, T)) -> (Report, Option<T>)
     }));
     let ended = panic::catch_unwind(AssertUnwindSafe(run));
     panic::set_hook(Box::new(move |info| outer(info)));
-    let panicked = std::mem::take(&mut *seen.lock().unwrap_or_else(PoisonError::into_inner)).first;
+    let panicked = std::mem::take(&mut *lock(&seen)).first;
     let Ok((mut report, more)) = ended else {
         let mut report = Report::new(Verdict::Crash);
         report.set_findings(vec![panicked.unwrap_or(Finding::new("a panic without a message"))]);

@@ -20,8 +20,10 @@ use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};
 use std::os::fd::AsRawFd as _;
 use std::os::fd::RawFd;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
+
+use crate::sync::lock;
 
 /// In a child: the pipe to its parent.
 static TO_PARENT: Mutex<Option<PipeWriter>> = Mutex::new(None);
@@ -83,7 +85,7 @@ fn fork_with_threads(most: usize, job: impl FnOnce() -> Vec<u8>) -> io::Result<C
         0 => {
             super::interrupt::release();
             drop(output);
-            *TO_PARENT.lock().unwrap_or_else(PoisonError::into_inner) = Some(input);
+            *lock(&TO_PARENT) = Some(input);
             finish(job)
         }
         pid => Ok(Child { pid, output, received: Vec::new() }),
@@ -105,7 +107,7 @@ fn lasting_threads(most: usize) -> io::Result<usize> {
 
 /// Hands `bytes` to the parent. Ends this child if that is gone.
 pub(super) fn send(bytes: &[u8]) {
-    let mut pipe = TO_PARENT.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut pipe = lock(&TO_PARENT);
     if pipe.as_mut().is_none_or(|pipe| pipe.write_all(bytes).is_err()) {
         exit(1);
     }
@@ -180,7 +182,7 @@ pub(super) fn fork_run() -> io::Result<Option<Child>> {
         Side::Parent(pid) => Ok(Some(Child { pid, output, received: Vec::new() })),
         Side::Child(_) if std::os::unix::process::parent_id() != parent => exit(1),
         Side::Child(restored) => {
-            *TO_PARENT.lock().unwrap_or_else(PoisonError::into_inner) = Some(input);
+            *lock(&TO_PARENT) = Some(input);
             restored.map(|()| None)
         }
     }

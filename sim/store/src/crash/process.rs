@@ -10,7 +10,7 @@ use std::time::Duration;
 use rand_chacha::ChaCha8Rng;
 use starling::domain::object::Object;
 use starling::storage::{Engine, Options, Snapshot, Ticket, TokenRange};
-pub(super) use starling_harness::run::lock;
+pub(super) use starling_harness::internal::lock;
 use starling_world::disk::Disk;
 use starling_world::process::MachineId;
 use starling_world::{disk, task, time};

@@ -13,9 +13,9 @@ mod tests;
 
 use std::sync::Arc;
 
+use starling_harness::internal::lock;
 use starling_harness::page::Story;
 use starling_harness::report::{Report, Verdict};
-use starling_harness::run::lock;
 use starling_harness::subject::Keeping;
 
 use self::course::{Course, Experimenter, Measurements};

@@ -49,10 +49,10 @@ use std::sync::{Arc, LazyLock};
 
 use serde_json::Value;
 use starling::config::{Access, Member};
+use starling_harness::internal::lock;
 use starling_harness::page::Story;
 use starling_harness::report::{Finding, Outcomes, Report, Verdict};
 pub(crate) use starling_harness::run::WALL_START_MS;
-use starling_harness::run::lock;
 use starling_harness::subject;
 use starling_world::trace::{Event, Trace};
 

@@ -16,10 +16,11 @@ use std::cell::Cell;
 use std::future::{Future, poll_fn};
 use std::panic::Location;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
+use crate::sync::lock;
 use crate::world::{self, World};
 
 /// The simulated time to which the limits apply. A poll takes at most 100 ns, so the default limit
@@ -61,11 +62,11 @@ thread_local! {
 
 /// Applies `limits` to all later runs of this process. It must have one run at a time.
 pub fn limit(limits: Limits) {
-    *LIMITS.lock().unwrap_or_else(PoisonError::into_inner) = Some(limits);
+    *lock(&LIMITS) = Some(limits);
 }
 
 fn limits() -> Option<Limits> {
-    *LIMITS.lock().unwrap_or_else(PoisonError::into_inner)
+    *lock(&LIMITS)
 }
 
 /// Begins to count the steps of the run on this thread.

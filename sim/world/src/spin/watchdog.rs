@@ -6,12 +6,14 @@
 
 use std::backtrace::Backtrace;
 use std::os::unix::thread::JoinHandleExt as _;
+use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::sync::{Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
+
+use crate::sync::lock;
 
 use super::WINDOW;
 
@@ -89,7 +91,7 @@ fn stop<T>(run: &JoinHandle<T>) -> Option<Backtrace> {
         // SAFETY: the thread is not joined while `run` is borrowed, so its id is valid.
         unsafe { libc::pthread_kill(run.as_pthread_t() as libc::pthread_t, libc::SIGUSR2) };
         std::thread::sleep(SIGNAL_EVERY);
-        if let Some(backtrace) = STOPPED_AT.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(backtrace) = lock(&STOPPED_AT).take() {
             return Some(backtrace);
         }
     }
@@ -101,7 +103,7 @@ extern "C" fn note_backtrace_and_sleep(_: libc::c_int) {
         return;
     }
     let backtrace = Backtrace::force_capture();
-    *STOPPED_AT.lock().unwrap_or_else(PoisonError::into_inner) = Some(backtrace);
+    *lock(&STOPPED_AT) = Some(backtrace);
     loop {
         // SAFETY: the call takes no argument.
         unsafe { libc::pause() };

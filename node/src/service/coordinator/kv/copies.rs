@@ -19,7 +19,7 @@
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures_util::StreamExt;
 
@@ -32,6 +32,7 @@ use crate::domain::refusal::Refusal;
 use crate::domain::ring::{Home, NodeIndex, ReplicaId};
 use crate::rpc::message::{Forwarded, KeepHint, Replicate, RequestHead};
 use crate::rpc::{CallError, NotSent, Peer};
+use crate::runtime::sync::lock;
 use crate::runtime::{mutant, time};
 use crate::service::cluster::View;
 use crate::service::cluster::bulk::LARGE_BYTES;
@@ -415,6 +416,6 @@ impl Copies {
     }
 
     fn asked(&self) -> MutexGuard<'_, Vec<Standin>> {
-        self.asked.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.asked)
     }
 }

@@ -26,7 +26,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use futures_util::StreamExt;
 
@@ -42,6 +42,7 @@ use crate::rpc::CallError;
 use crate::rpc::message::{
     FindWrite, Forwarded, FoundWrite, Ping, RequestHead, WriteReply, WriteRequest,
 };
+use crate::runtime::sync::lock;
 use crate::runtime::{mutant, time};
 use crate::service::cluster::calls;
 use crate::service::cluster::{CallKind, View};
@@ -285,8 +286,7 @@ impl Coordinator {
     }
 
     fn recent(&self) -> MutexGuard<'_, RecentWrites> {
-        // A panic anywhere ends the process, so a poisoned lock means nothing.
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.recent)
     }
 
     /// Finds a write whose coordinator was lost at the other home replicas, and gathers its acks.

@@ -28,6 +28,7 @@ use crate::domain::ring::{NodeIndex, PartitionId};
 use crate::rpc::message::RequestHead;
 use crate::rpc::message::census::GetCensus;
 use crate::runtime::mutant;
+use crate::runtime::sync::lock;
 use crate::runtime::time::{self, Instant};
 use crate::service::coordinator::{Coordinator, Registers};
 
@@ -288,7 +289,7 @@ impl Count<'_> {
         if part.keys == 0 && !part.is_estimate {
             return;
         }
-        let mut found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut found = lock(&self.found);
         let totals = found.entry(bucket.to_owned()).or_default();
         totals.keys += part.keys;
         totals.bytes += part.bytes;

@@ -14,7 +14,7 @@ mod proposer;
 mod round;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
@@ -30,6 +30,7 @@ use crate::domain::register::tally::majorities;
 use crate::domain::ring::NodeIndex;
 use crate::rpc::message::RequestHead;
 use crate::rpc::message::register::{Moment, Propose};
+use crate::runtime::sync::lock;
 use crate::runtime::time::{self, Instant};
 use crate::runtime::{mutant, rare};
 use crate::service::cluster::Electorate;
@@ -74,11 +75,6 @@ impl Proposing {
         raised.take_if(|(known, _)| *known < floor);
         raised.get_or_insert((floor, time::now())).1
     }
-}
-
-/// A poisoned lock means that a task panicked, which ends the process.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// True if a proposer has kept a command for `timeout` and not decided it. One that decides late

@@ -33,7 +33,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -50,6 +50,7 @@ use crate::domain::throttle::Turn;
 use crate::domain::tombstones::watermark::Watermark;
 use crate::rpc::Peer;
 use crate::runtime::rng;
+use crate::runtime::sync::lock;
 use crate::runtime::time::{self, Instant};
 use crate::service::base::governor::Governor;
 use crate::service::base::metrics::Metrics;
@@ -202,11 +203,6 @@ impl Shared {
         let counts = shipped.entry(partition).or_default();
         *counts = (counts.0 + sent, counts.1 + received);
     }
-}
-
-/// A poisoned lock means that a task panicked, which ends the process.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl AntiEntropy {

@@ -20,6 +20,7 @@ use crate::rpc::identity::LocalInfo;
 use crate::rpc::message::{DeliverHint, Reply, Request, RequestHead};
 use crate::rpc::{self, Caller, Handled, Handler, Peers, Server};
 use crate::runtime::net::TcpListener;
+use crate::runtime::sync::lock;
 use crate::runtime::task::{self, JoinHandle};
 use crate::service::base::governor::Rates;
 use crate::service::replica::WriteRules;
@@ -96,10 +97,6 @@ struct Member {
     at_once: AtomicUsize,
     most_at_once: AtomicUsize,
     held: Mutex<BTreeMap<Key, Object>>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap()
 }
 
 impl Member {

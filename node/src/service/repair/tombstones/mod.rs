@@ -13,13 +13,14 @@ pub mod answering;
 mod driver;
 mod finder;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
 use self::answering::Answering;
 use self::driver::{Driver, DriverStatus};
+use crate::runtime::sync::lock;
 use crate::service::base::metrics::Metrics;
 use crate::service::base::worker::{Progress, Status, Tasks, Worker};
 use crate::service::cluster::Cluster;
@@ -114,9 +115,4 @@ impl Worker for TombstoneCollection {
     fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.tasks.stop())
     }
-}
-
-/// A poisoned lock means that a task panicked, which ends the process.
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

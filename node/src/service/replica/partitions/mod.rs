@@ -14,7 +14,7 @@ mod trees;
 
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use crate::domain::anti_entropy::PartitionRange;
@@ -27,6 +27,7 @@ use crate::domain::ring::handover::{Holding, Role};
 use crate::domain::ring::{PartitionId, ReplicaId, Ring, RingNumber};
 use crate::domain::tombstones::backlog::Backlog;
 use crate::domain::tombstones::candidates::Candidates;
+use crate::runtime::sync::lock;
 use crate::runtime::time::Instant;
 use crate::runtime::{mutant, time};
 use crate::service::replica::watches::Watches;
@@ -200,8 +201,7 @@ impl Partitions {
     }
 
     fn lock(&self, partition: u32) -> MutexGuard<'_, Partition> {
-        // A panic anywhere ends the process.
-        self.by_number[partition as usize].lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.by_number[partition as usize])
     }
 
     /// The fence of the ring.
@@ -307,7 +307,7 @@ impl Partitions {
     pub fn set_ring(&self, ring: &Ring) {
         self.ring.store(ring.number().word(), Ordering::Release);
         self.fence.store(ring.record().fence(), Ordering::Release);
-        *self.replicas.lock().unwrap_or_else(PoisonError::into_inner) = replica_ids(ring);
+        *lock(&self.replicas) = replica_ids(ring);
         for partition in 0..self.by_number.len() as u32 {
             let driver = ring.homes(PartitionId(partition))[0].replica;
             let mut held = self.lock(partition);
@@ -356,8 +356,7 @@ impl Partitions {
     /// Only then may its hint be removed. A retired replica is deleted with all that it has.
     pub(in crate::service) fn check_lasting(&self, token: Token) -> Result<(), Refusal> {
         let is_lasting = |held: ReplicaId| {
-            self.replicas.lock().unwrap_or_else(PoisonError::into_inner).contains(&held)
-                || mutant("hint-ends-at-a-retired-replica")
+            lock(&self.replicas).contains(&held) || mutant("hint-ends-at-a-retired-replica")
         };
         if self.by_number.is_empty() || self.held(token).is_some_and(is_lasting) {
             return Ok(());
@@ -377,12 +376,12 @@ impl Partitions {
 
     /// How the collection keeps up.
     pub(crate) fn backlog(&self) -> MutexGuard<'_, Backlog> {
-        self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.backlog)
     }
 
     /// The keys that this node may have to collect.
     pub fn candidates(&self) -> MutexGuard<'_, Candidates> {
-        self.candidates.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.candidates)
     }
 }
 

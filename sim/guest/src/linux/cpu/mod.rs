@@ -24,13 +24,14 @@ use std::ffi::{c_int, c_void};
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::mem::offset_of;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use libc::{
     REG_R8, REG_R9, REG_R10, REG_RAX, REG_RBP, REG_RDI, REG_RDX, REG_RIP, REG_RSI, REG_RSP,
 };
 use starling_harness::host::launch::is_emulated;
+use starling_world::sync::lock;
 use starling_world::system;
 
 use crate::linux::memory::Memory;
@@ -364,7 +365,7 @@ impl Cpu {
         static ONLY: Mutex<()> = Mutex::new(());
         const HAS_FSGSBASE: u64 = 2;
         const SA_RESTORER: usize = 0x0400_0000;
-        let _only = ONLY.lock().unwrap_or_else(PoisonError::into_inner);
+        let _only = lock(&ONLY);
         // SAFETY: it only reads a number.
         let capabilities = unsafe { libc::getauxval(libc::AT_HWCAP2) };
         // qemu-user has these instructions, but does not announce them.

@@ -2,10 +2,12 @@
 
 use std::collections::VecDeque;
 use std::sync::Weak;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::task::{Wake, Waker};
 
 use std::sync::Mutex;
+
+use starling_world::sync::lock;
 
 /// Rings when a device may have become ready. It wakes threads, and rings the bells of the epoll
 /// instances that watch the device. The world rings it as a [`Waker`].
@@ -80,7 +82,7 @@ impl Bell {
 
 impl Listeners {
     fn lock(&self) -> MutexGuard<'_, Lists> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     fn wakes(&self, waker: &Waker) -> bool {

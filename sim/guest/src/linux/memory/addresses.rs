@@ -11,8 +11,9 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
+use starling_world::sync::lock;
 use starling_world::{fence, system};
 
 use crate::linux::{Result, give_up, withheld};
@@ -49,7 +50,7 @@ thread_local! {
 impl Addresses {
     fn new() -> Self {
         static ONLY: Mutex<()> = Mutex::new(());
-        let _only = ONLY.lock().unwrap_or_else(PoisonError::into_inner);
+        let _only = lock(&ONLY);
         let (ranges, free_spots) = Default::default();
         let own = of_the_simulator();
         let zones = ZONES.into_iter().filter(|zone| !own.iter().any(|own| overlap(own, zone)));

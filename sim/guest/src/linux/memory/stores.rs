@@ -7,7 +7,9 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Weak;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use starling_world::sync::lock;
 
 use super::mapping::Mapping;
 
@@ -35,7 +37,7 @@ impl Stores {
 
 impl Dirty {
     pub(super) fn chunks(&self) -> MutexGuard<'_, BTreeSet<u64>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// The parts of `bytes` that may have changed.

@@ -3,10 +3,11 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use starling_harness::internal::{is_stack_frame, plain};
 use starling_harness::report::{Finding, Location};
+use starling_world::sync::lock;
 use starling_world::system;
 
 use super::machine::Machine;
@@ -56,7 +57,7 @@ impl LastLines {
         if line.is_empty() {
             return;
         }
-        let mut last = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = lock(&self.lines);
         // A long stack would push out its exception.
         if is_stack_frame(&line)
             && last.iter().rev().take_while(|one| is_stack_frame(one)).count() >= FRAMES
@@ -72,7 +73,7 @@ impl LastLines {
     }
 
     pub(crate) fn lines(&self) -> Vec<String> {
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner).clone().into()
+        lock(&self.lines).clone().into()
     }
 }
 

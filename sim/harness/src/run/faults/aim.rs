@@ -9,7 +9,7 @@ use super::Faults;
 use crate::plan::aim::{Aim, Start, Step};
 use crate::report::Report;
 use crate::run::course::Onset;
-use crate::run::lock;
+use crate::sync::lock;
 
 impl Faults {
     /// Calls `begin` at the `aim` of the fault at `place`. Steps count from `from_ns`.

@@ -16,8 +16,9 @@ use crate::plan::FaultKind;
 use crate::plan::rows::Fault;
 use crate::plan::step::{OF_MESSAGES, OF_REQUESTS};
 use crate::report::steps::Medium;
+use crate::run::host;
 use crate::run::steps::{Repeatable, Seen};
-use crate::run::{host, lock};
+use crate::sync::lock;
 
 /// The pause between two looks at what a fault waits for.
 const LOOK: Duration = Duration::from_millis(10);

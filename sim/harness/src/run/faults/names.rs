@@ -8,7 +8,7 @@ use starling_world::net::names::{self, Resolver};
 use super::Faults;
 use crate::machine::NodeNo;
 use crate::plan::FaultKind;
-use crate::run::lock;
+use crate::sync::lock;
 
 impl Faults {
     /// Gives `node` an address that no machine has had.

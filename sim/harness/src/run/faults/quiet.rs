@@ -6,7 +6,7 @@ use std::time::Duration;
 use starling_world::system;
 
 use super::Faults;
-use crate::run::lock;
+use crate::sync::lock;
 
 #[derive(Default)]
 pub(super) struct Quiet {

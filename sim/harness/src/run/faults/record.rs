@@ -12,8 +12,8 @@ use super::Faults;
 use crate::effect::{Disturbance, Effect};
 use crate::report::{Report, SKIPPED};
 use crate::run::cluster::Death;
-use crate::run::lock;
 use crate::summary::overlaps::Span;
+use crate::sync::lock;
 
 /// The faults that have ended or were skipped, by their places in the plan.
 #[derive(Default)]

@@ -15,8 +15,9 @@ use tokio::sync::mpsc;
 use super::{Faults, Injection, OwnFaults};
 use crate::plan::Trigger;
 use crate::run::course::Onset;
+use crate::run::sleep_until;
 use crate::run::steps::Phase;
-use crate::run::{lock, sleep_until};
+use crate::sync::lock;
 
 /// What happens to the fault at a place.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

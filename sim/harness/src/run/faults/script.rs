@@ -11,7 +11,7 @@ use crate::effect::{Disturbance, Effect};
 use crate::machine::{Machine, NodeNo};
 use crate::plan::FaultKind;
 use crate::run::cluster::Death;
-use crate::run::lock;
+use crate::sync::lock;
 
 use super::Faults;
 

@@ -14,8 +14,8 @@ use crate::machine::Machine;
 use crate::plan::step::Step;
 use crate::run::course::{Entry, Harm, LinkFault, Onset};
 use crate::run::decode::names::name_of;
-use crate::run::lock;
 use crate::run::steps::Seen;
+use crate::sync::lock;
 
 /// The steps that a script means.
 pub(crate) struct Pattern {

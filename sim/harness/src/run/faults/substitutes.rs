@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Faults;
 use crate::plan::FaultKind;
-use crate::run::lock;
+use crate::sync::lock;
 
 impl Faults {
     /// Leaves out one fault of the pair to which the one at `place` belongs, if there is a pair.

@@ -14,8 +14,8 @@ use crate::machine::Machine;
 use crate::plan::FaultKind;
 use crate::plan::step::{Class, Keeps, Step};
 use crate::run::course::Entry;
-use crate::run::lock;
 use crate::run::steps::{Phase, Seen};
+use crate::sync::lock;
 
 struct Watcher<F> {
     faults: Arc<Faults>,

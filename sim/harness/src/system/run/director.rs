@@ -19,7 +19,8 @@ use crate::plan::{Cause, FaultKind};
 use crate::report::Finding;
 use crate::report::finding::Attempted;
 use crate::run::course::{Harm, LinkFault};
-use crate::run::{BoxFuture, Cluster, Death, Faults, lock};
+use crate::run::{BoxFuture, Cluster, Death, Faults};
+use crate::sync::lock;
 use crate::system::describe::control::{Action, AnyScript, Change, Command, Control, with_causes};
 use crate::system::describe::orders::{Doing, When};
 

@@ -23,7 +23,8 @@ use crate::machine::NodeNo;
 use crate::plan::FaultKind;
 use crate::report::Finding;
 use crate::report::finding::Attempted;
-use crate::run::{BoxFuture, Cluster, Death, Overseer, Servers as _, host, lock};
+use crate::run::{BoxFuture, Cluster, Death, Overseer, Servers as _, host};
+use crate::sync::lock;
 use crate::system::describe::role::Asking;
 use crate::system::draw::limits::Limits;
 

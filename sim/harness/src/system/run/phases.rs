@@ -18,7 +18,8 @@ use super::work::{PROGRESS_WITHIN, RETRY_PAUSE};
 use crate::machine::ClientNo;
 use crate::report::Finding;
 use crate::run::trial::QUIET_BEFORE_FAULT;
-use crate::run::{Cluster, Workload, lock};
+use crate::run::{Cluster, Workload};
+use crate::sync::lock;
 use crate::system::describe::role::FileSystem;
 use crate::system::draw::script::Testing;
 

@@ -10,7 +10,7 @@ use super::work::{PROGRESS_WITHIN, RETRY_PAUSE};
 use crate::dice::Dice;
 use crate::plan::Plan as _;
 use crate::report::finding::Attempted;
-use crate::run::lock;
+use crate::sync::lock;
 use crate::system::describe::check::Outcome;
 use crate::system::describe::recovery::{FIRST_PROBE, Kind, Recovery};
 use crate::system::describe::stated::{Demand, Stated};

@@ -24,7 +24,8 @@ use crate::machine::{ClientNo, NodeNo};
 use crate::report::Finding;
 use crate::report::finding::Attempted;
 use crate::report::steps::Doubt;
-use crate::run::{BoxFuture, Cluster, Faults, lock};
+use crate::run::{BoxFuture, Cluster, Faults};
+use crate::sync::lock;
 use crate::system::describe::control::AnyScript;
 use crate::system::describe::stated::{Demand, Stated};
 

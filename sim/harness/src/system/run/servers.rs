@@ -16,7 +16,8 @@ use super::Shared;
 use crate::machine::NodeNo;
 use crate::report::Finding;
 use crate::run::decode::Detector;
-use crate::run::{BoxFuture, Cluster, Probe, Servers, address, lock};
+use crate::run::{BoxFuture, Cluster, Probe, Servers, address};
+use crate::sync::lock;
 use crate::system::describe::role::Asking;
 use crate::system::describe::role::{FileSystem, Server};
 

@@ -25,7 +25,7 @@ use super::trial_work::exempt;
 use crate::plan::rows::Fault;
 use crate::report::Finding;
 use crate::report::steps::{Doubt, TestResult};
-use crate::run::lock;
+use crate::sync::lock;
 use crate::system::describe::job::Job;
 use crate::system::describe::stated::{Demand, Stated};
 

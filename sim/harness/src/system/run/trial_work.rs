@@ -20,7 +20,8 @@ use super::orchestrator::is_disturbed;
 use super::work::RETRY_PAUSE;
 use crate::machine::ClientNo;
 use crate::report::finding::Attempted;
-use crate::run::{self, Cluster, lock};
+use crate::run::{self, Cluster};
+use crate::sync::lock;
 use crate::system::describe::job::Job;
 use crate::system::describe::stated::{Demand, Stated};
 

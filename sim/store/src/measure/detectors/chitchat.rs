@@ -18,7 +18,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -29,6 +29,7 @@ use chitchat::{
 };
 use rand_chacha::ChaCha8Rng;
 use starling::runtime::time::Instant;
+use starling_harness::internal::lock;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::{Belief, Detector, Factory, MemberIndex, Outbox, StartInfo, address_of, index_of};
@@ -145,7 +146,7 @@ struct SimTransport {
 #[async_trait]
 impl Transport for SimTransport {
     async fn open(&self, listen_addr: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
-        let inbound = self.inbound.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let inbound = lock(&self.inbound).take();
         let inbound = inbound.ok_or_else(|| anyhow::anyhow!("there is one socket"))?;
         let channel = ChannelTransport::default();
         let channel_out = channel.open(channel_out_address()).await?;
@@ -187,7 +188,7 @@ impl Socket for SimSocket {
     ) -> anyhow::Result<SendOutcome> {
         let outcome = self.channel_in.send(channel_out_address(), message).await?;
         let received = self.channel_out.recv().await?;
-        let mut sent = self.sent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sent = lock(&self.sent);
         sent.push((to, received.envelope, outcome.num_bytes_sent));
         Ok(outcome)
     }
@@ -222,8 +223,8 @@ impl ChitchatDetector {
                 tokio::task::yield_now().await;
             }
         });
-        let sent = std::mem::take(&mut *self.sent.lock().unwrap_or_else(PoisonError::into_inner));
-        let mut messages = self.messages.lock().unwrap_or_else(PoisonError::into_inner);
+        let sent = std::mem::take(&mut *lock(&self.sent));
+        let mut messages = lock(&self.messages);
         for (to, message, bytes) in sent {
             out.send_as(index_of(to), messages.put(message), bytes);
         }
@@ -267,7 +268,7 @@ impl Detector for ChitchatDetector {
         _rng: &mut ChaCha8Rng,
         out: &mut Outbox,
     ) {
-        let found = self.messages.lock().unwrap_or_else(PoisonError::into_inner).take(content);
+        let found = lock(&self.messages).take(content);
         let Some(envelope) = found else { return };
         let from_addr = address_of(from);
         let outcome = RecvOutcome { from_addr, envelope, num_bytes_received: content.len() };

@@ -8,7 +8,7 @@ use super::message::Words;
 use super::round::{Entry, Handling, Round};
 use crate::plan::rows::Fault;
 use crate::report::steps::Doubt;
-use crate::run::lock;
+use crate::sync::lock;
 
 /// A shorter word may be in two rounds by chance.
 const ID_BYTES_MIN: usize = 4;

@@ -27,7 +27,8 @@ use tokio::sync::Notify;
 use self::round::{Handling, Round, TestRun};
 use super::orchestrator::Orchestrator;
 use crate::plan::rows::Fault;
-use crate::run::{Cluster, lock};
+use crate::run::Cluster;
+use crate::sync::lock;
 
 /// The pause between two looks at an outage or a response.
 const LOOK: Duration = Duration::from_millis(50);

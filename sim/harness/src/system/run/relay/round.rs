@@ -9,7 +9,7 @@ use tokio::sync::SetOnce;
 use super::exchange::{Exchange, Treatment};
 use super::message::Words;
 use super::turns::Lane;
-use crate::run::lock;
+use crate::sync::lock;
 
 /// A round with more requests or bytes is no longer recorded.
 const ENTRIES_MAX: usize = 20_000;

@@ -11,7 +11,7 @@ use starling_world::time;
 
 use super::exchange::Exchange;
 use super::round::Round;
-use crate::run::lock;
+use crate::sync::lock;
 
 const LOOK: Duration = Duration::from_millis(2);
 
