@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use clap::Subcommand;
 
+use super::shard::Shard;
+
 /// The commands of any system. `F` are its own flags of `sweep`.
 #[derive(Debug, Subcommand)]
 pub(super) enum Command<F: clap::Args> {
@@ -209,7 +211,7 @@ pub(super) struct SweepArguments<F: clap::Args> {
     #[arg(long)]
     pub(super) corpus: bool,
     /// Runs one part of all, such as 2/8: every eighth, from the second on.
-    #[arg(long, default_value = "1/1", value_parser = parse_shard)]
+    #[arg(long, default_value = "1/1")]
     pub(super) shard: Shard,
     /// Fails if a check has checked too few cases. Needs 200 seeds or more.
     #[arg(long)]
@@ -246,7 +248,7 @@ pub(super) struct ExploreArguments {
     #[arg(long)]
     pub(super) mutant: Option<String>,
     /// Tries one part of the faults, such as 2/8: every eighth, from the second on.
-    #[arg(long, default_value = "1/1", value_parser = parse_shard)]
+    #[arg(long, default_value = "1/1")]
     pub(super) shard: Shard,
     /// Prints each step, and each fault with its verdict.
     #[arg(short, long)]
@@ -276,14 +278,6 @@ impl ExploreArguments {
             ..OutputArguments::default()
         }
     }
-}
-
-/// One of several machines that share a sweep.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Shard {
-    /// From 1.
-    pub(super) number: u64,
-    pub(super) of: u64,
 }
 
 /// What is written of runs.
@@ -366,14 +360,6 @@ fn parse_moment(text: &str) -> Result<Duration, String> {
     let time = parse_duration(text).or_else(|_| parse_duration(&format!("{text}s"))).ok();
     time.or((text == "end").then_some(Duration::MAX))
         .ok_or_else(|| format!("\"{text}\" is not a time of the run: use 12.5s, 800ms or end"))
-}
-
-fn parse_shard(text: &str) -> Result<Shard, String> {
-    let parts = text.split_once('/').and_then(|(n, of)| Some((n.parse().ok()?, of.parse().ok()?)));
-    match parts {
-        Some((number, of)) if (1..=of).contains(&number) => Ok(Shard { number, of }),
-        _ => Err(format!("\"{text}\" is not a part: use 1/8 to 8/8 for eight machines")),
-    }
 }
 
 /// Parses seeds: `A..B` (without B), or one.

@@ -4,7 +4,7 @@ mod classes;
 mod results;
 
 use self::results::Results;
-use super::arguments::{ExploreArguments, Shard};
+use super::arguments::ExploreArguments;
 use super::{Cli, CommandError};
 use crate::explore::choices;
 use crate::explore::coverage::{Coverage, counted};
@@ -60,8 +60,7 @@ impl<S: Subject> Cli<'_, S> {
         let choices::Choices { all, mut forbidden } = choices::of(subject, &trial, &steps);
         let mut coverage = Coverage::new(steps, all);
         announce("steps", &trial, &coverage, arguments.verbose);
-        let Shard { number, of } = arguments.shard;
-        let is_own = |at: usize| at as u64 % of == number - 1;
+        let is_own = |at: usize| arguments.shard.has(at as u64);
         search.cover(&trial, &mut coverage, 0, is_own)?;
 
         let nodes = subject.nodes_with_first_start(&trial);

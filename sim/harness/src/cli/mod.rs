@@ -22,6 +22,7 @@ mod report;
 mod reseed;
 mod screen;
 mod searches;
+mod shard;
 mod sweep;
 mod twins;
 #[cfg(madsim)]

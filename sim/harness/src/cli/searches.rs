@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::arguments::{ExploreArguments, Shard};
+use super::arguments::ExploreArguments;
 use super::case::{Case, OtherSeed};
 use super::sweep::Demands;
 use super::{Cli, CommandError};
@@ -65,10 +65,10 @@ impl<'a, S: Subject> Cli<'a, S> {
                 "this system's cases have several faults already: leave out --depth, and use --seed for more cases",
             ));
         }
-        let (count, Shard { number, of }) = (search.in_explore, arguments.shard);
+        let count = search.in_explore;
         let first = arguments.seed.wrapping_sub(1) % (u64::MAX / count) * count;
-        let seeds = (first..first + count).filter(|seed| (seed - first) % of == number - 1);
-        let total = seeds.clone().count() as u64;
+        let seeds = (first..first + count).filter(|seed| arguments.shard.has(seed - first));
+        let total = arguments.shard.runs_among(count);
         let (from, to) = (search.run_name(first), search.run_name(first + count - 1));
         output::line(&format!("explore    {total} of the cases {from} to {to}"));
 

@@ -5,9 +5,10 @@ mod failures;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use super::arguments::{OutputArguments, Shard, SweepArguments};
+use super::arguments::{OutputArguments, SweepArguments};
 use super::case::{self, Case, OtherSeed};
 use super::ci_files::CiFiles;
+use super::shard::Shard;
 use super::{Cli, CommandError, screen};
 use crate::output::{self, Status};
 use crate::plan::Plan;
@@ -60,7 +61,7 @@ impl<S: Subject> Cli<'_, S> {
             0 => String::new(),
             files => format!("the {files} plans in {}/, then ", corpus.display()),
         };
-        let Shard { number, of } = arguments.shard;
+        let Shard { number, of, .. } = arguments.shard;
         let part = if of > 1 { format!(", part {number} of {of}") } else { String::new() };
         output::line(&format!("sweep of {before}seeds {}..{}{part}", seeds.start, seeds.end));
         for sentence in self.subject.impossible_faults() {
@@ -92,8 +93,8 @@ impl<S: Subject> Cli<'_, S> {
         // Neighbours stay together only if that leaves work for each shard and each job.
         let per_shard = arguments.branches.unwrap_or((all / of / 4).clamp(1, branches));
         let per_job = all.div_ceil(of).div_ceil(options.jobs as u64).clamp(1, branches);
-        let is_ours = |at: &u64| at / per_shard % of == number - 1;
-        let cases = (0..all).zip(cases).filter(|(at, _)| is_ours(at)).map(|(_, case)| case);
+        let shard = arguments.shard.in_blocks_of(per_shard);
+        let cases = (0..all).zip(cases).filter(|(at, _)| shard.has(*at)).map(|(_, case)| case);
         let mut for_floors = 0..if arguments.floors { FLOOR_SEEDS_MAX } else { 0 };
         let cases = cases.flat_map(|case| {
             if let Case::Seed(seed, _) = case
@@ -106,8 +107,7 @@ impl<S: Subject> Cli<'_, S> {
             [Some(case), None]
         });
         let groups = case::grouped(cases.flatten(), branches, per_job as usize, trunk_of);
-        let (round, first) = (of.saturating_mul(per_shard), (number - 1).saturating_mul(per_shard));
-        let total = all / round * per_shard + (all % round).saturating_sub(first).min(per_shard);
+        let total = shard.runs_among(all);
         let missed = |summary: &Summary, of_mild: &Checks| {
             let unmet = summary.unmet().map(|event| format!("no run reached {event}"));
             let floors = arguments.floors.then(|| self.subject.missed_floors(of_mild)).flatten();
