@@ -1,12 +1,15 @@
 //! The commands `sweep` and `corpus`.
 
 mod failures;
+mod tally;
 
+use std::cell::{Cell, RefCell};
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use self::tally::{Standing, Tally};
 use super::arguments::{OutputArguments, SweepArguments};
-use super::case::{self, Case, OtherSeed};
+use super::case::{self, Case};
 use super::ci_files::CiFiles;
 use super::shard::Shard;
 use super::{Cli, CommandError, screen};
@@ -16,8 +19,7 @@ use crate::report::{Report, Verdict};
 use crate::subject::{Branching, Subject};
 use crate::summary::Summary;
 use crate::summary::checks::Checks;
-use crate::summary::findings::{FailedRun, Findings, span};
-use crate::summary::tolerated::Tolerated;
+use crate::summary::findings::{FailedRun, span};
 use crate::sweep::{self, Options, Progress};
 
 /// The most seeds of a sweep on which floors are measured. Each may cost a second run.
@@ -157,68 +159,33 @@ impl<S: Subject> Cli<'_, S> {
         S::Plan: 'c,
     {
         let folder = outputs.failures.clone().unwrap_or_else(|| self.program.failures());
-        let status = std::cell::RefCell::new(Status::default());
-        let (mut summary, mut figures) = (
-            Summary::expecting(&self.catalog).led_by(self.subject.headlines()),
-            self.subject.figures(),
-        );
-        let mut of_mild = Checks::default();
-        let extra = std::cell::Cell::new(0);
+        let mut tally = Tally::new(self.subject, &self.catalog);
+        let status = RefCell::new(Status::default());
+        // The runs that are made only for the floors, and are no part of `total`.
+        let extra = Cell::new(0);
         let mut written = Ok(());
-        let mut findings = Findings::default();
-        let mut known = Tolerated::new(self.subject.known_failures());
-        let mut seeds = 0;
         let run = |group: &[Case<'_, S::Plan>]| self.run_group(group);
         let ended = |case: &Case<'_, S::Plan>, report: &Report| {
-            if let Case::Mild { is_extra, .. } = case {
-                of_mild.add(report);
-                extra.set(extra.get() + u64::from(*is_extra));
-                if *is_extra && report.verdict == Verdict::Ok {
-                    return false;
-                }
+            if matches!(case, Case::Mild { is_extra: true, .. }) {
+                extra.set(extra.get() + 1);
             }
-            if let Case::Other(OtherSeed { search, is_extra, .. }) = case {
-                summary.add_to_search(search.headline, search.name, report);
-                if *is_extra && report.verdict == Verdict::Ok {
-                    return false;
-                }
-                summary.other_runs += 1;
-            }
-            let is_seed = matches!(case, Case::Seed(..));
-            seeds += usize::from(is_seed);
-            let alike = known.runs_like(report).filter(|_| is_seed);
-            let is_known = alike.is_some();
-            if is_known {
-                summary.add_known(&case.name(), report);
-            } else {
-                summary.add(&case.name(), report);
-            }
-            figures.iter_mut().for_each(|figures| figures.add(report));
-            if report.verdict == Verdict::Ok {
-                findings.passed.insert(case.name(), Duration::from_millis(report.real_ms));
+            let standing = tally.count(case, report);
+            if standing == Standing::Passed {
                 return false;
             }
             let saved = self.save_finding(case, report, &folder);
-            if !is_known {
+            if standing == Standing::Failed {
                 status.borrow_mut().clear();
-                print_failure(&case.name(), report, outputs.verbose);
-                if let Case::Other(other) = case {
-                    other
-                        .plan()
-                        .header()
-                        .about
-                        .lines()
-                        .for_each(|line| output::line(&format!("  case: {line}")));
-                }
+                print_failure(case, report, outputs.verbose);
                 if let Ok(FailedRun { again, plan, .. }) = &saved {
                     output::line(&format!("  again: {again}    (its plan: {})\n", plan.display()));
                 }
             }
             match saved {
-                Ok(finding) => alike.unwrap_or(&mut findings.failed).push(finding),
+                Ok(run) => tally.keep(standing, run),
                 Err(error) => written = Err(error),
             }
-            !is_known
+            standing == Standing::Failed
         };
         let progress = |at: Progress| {
             let at = Progress { done: at.done - extra.get(), ..at };
@@ -231,22 +198,38 @@ impl<S: Subject> Cli<'_, S> {
             .map_err(CommandError::System)?;
         status.borrow_mut().clear();
         written?;
+
         if outputs.digests {
-            summary.digests().iter().for_each(|line| output::line(line));
+            for line in tally.summary.digests() {
+                output::line(&line);
+            }
         }
-        findings.digest = summary.digest();
-        self.repeat_groups(&mut findings, options.jobs)?;
-        self.try_milder(&mut findings, options.jobs)?;
+        tally.findings.digest = tally.summary.digest();
+        self.repeat_groups(&mut tally.findings, options.jobs)?;
+        self.try_milder(&mut tally.findings, options.jobs)?;
         if outputs.minimize {
-            self.minimize_groups(&mut findings, options.jobs, &folder)?;
+            self.minimize_groups(&mut tally.findings, options.jobs, &folder)?;
         }
-        let missed = match known.runs().count() {
-            _ if !findings.failed.is_empty() => Vec::new(),
-            count if 2 * count > seeds => vec![format!(
-                "{count} of {seeds} seeds end in a known failure, so too little is tested"
-            )],
-            _ => (demands.missed)(&summary, &of_mild),
+        self.conclude(tally, took, options.jobs, outputs, demands)
+    }
+
+    /// Checks the `demands`, writes the files for CI, and prints the summary.
+    fn conclude(
+        &self,
+        tally: Tally<'_>,
+        took: Duration,
+        jobs: usize,
+        outputs: &OutputArguments,
+        demands: &Demands<'_>,
+    ) -> Result<Verdict, CommandError> {
+        let missed = if !tally.findings.failed.is_empty() {
+            Vec::new()
+        } else if let Some(sentence) = tally.too_many_known() {
+            vec![sentence]
+        } else {
+            (demands.missed)(&tally.summary, &tally.of_mild)
         };
+        let Tally { summary, figures, mut findings, known, .. } = tally;
         if !missed.is_empty() {
             findings.failed.push(self.failed_search("sweep", missed.join("\n")));
         }
@@ -260,9 +243,9 @@ impl<S: Subject> Cli<'_, S> {
         CiFiles { findings, known, summary, skipped: &[], own: &own, remarks }.write(outputs)?;
         let page = if outputs.verbose {
             let figures = figures.map(|figures| figures.render()).unwrap_or_default();
-            summary.render(&figures, took, options.jobs)
+            summary.render(&figures, took, jobs)
         } else {
-            summary.render_brief(took, options.jobs)
+            summary.render_brief(took, jobs)
         };
         let (counts, verdict) = page.trim_end().rsplit_once('\n').unwrap_or_default();
         output::line(counts);
@@ -285,14 +268,19 @@ impl<S: Subject> Cli<'_, S> {
     }
 }
 
-fn print_failure(name: &str, report: &Report, verbose: bool) {
-    output::line(&format!("\nFAILED  {name}  {}", report.line()));
+fn print_failure<P: Plan>(case: &Case<'_, P>, report: &Report, verbose: bool) {
+    output::line(&format!("\nFAILED  {}  {}", case.name(), report.line()));
     let text = match verbose {
         true => report.with_evidence(&report.explanation()),
         false => screen::lines(report).join("\n"),
     };
     for line in text.lines() {
         output::line(format!("  {line}").trim_end());
+    }
+    if let Case::Other(other) = case {
+        for line in other.plan().header().about.lines() {
+            output::line(&format!("  case: {line}"));
+        }
     }
 }
 
