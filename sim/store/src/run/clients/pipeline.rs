@@ -5,6 +5,7 @@
 //! client sends them again. If the connection ends in any other way, the outcome of the rest is
 //! unknown.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 
@@ -20,8 +21,8 @@ use crate::plan::{ClusterPlan, Operation};
 use super::client::{Ask, Session};
 use crate::run::cluster::encryption::{access_token, connect};
 
-/// The end of an answer's head.
-const HEAD_END: &[u8] = b"\r\n\r\n";
+/// Far more than a node sends.
+const HEADERS_MAX: usize = 32;
 
 impl Session {
     /// Sends all operations at once over one connection.
@@ -153,21 +154,15 @@ fn write(bytes: &mut BytesMut, address: SocketAddr, token: Option<&str>, request
 
 /// Reads one answer. Returns true with it if the node closes the connection after it.
 async fn read(stream: &mut Stream, received: &mut BytesMut) -> io::Result<(Response, bool)> {
-    let head_bytes = loop {
-        let end = received.windows(HEAD_END.len()).position(|window| window == HEAD_END);
-        match end {
-            Some(end) => break end + HEAD_END.len(),
+    let head = loop {
+        match Head::parse(received)? {
+            Some(head) => break head,
             None => more(stream, received).await?,
         }
     };
-    let head = String::from_utf8_lossy(&received.split_to(head_bytes)).into_owned();
-    let field = |name: &str| {
-        let fields = head.lines().skip(1).filter_map(|line| line.split_once(':'));
-        let mut named = fields.filter(|(field, _)| field.eq_ignore_ascii_case(name));
-        named.next().map(|(_, value)| value.trim().to_owned())
-    };
-    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
-    let status = status.ok_or_else(|| io::Error::other(format!("no status line: {head}")))?;
+    received.advance(head.bytes);
+    let status = head.status;
+    let field = |name: &str| head.fields.get(name).cloned();
     let length = field("content-length").and_then(|length| length.parse().ok()).unwrap_or(0);
     while received.len() < length {
         more(stream, received).await?;
@@ -183,6 +178,31 @@ async fn read(stream: &mut Stream, received: &mut BytesMut) -> io::Result<(Respo
     };
     let closes = field("connection").is_some_and(|value| value.eq_ignore_ascii_case("close"));
     Ok((response, closes))
+}
+
+/// The head of a response.
+struct Head {
+    /// Its length.
+    bytes: usize,
+    status: u16,
+    /// By their names in lower case.
+    fields: BTreeMap<String, String>,
+}
+
+impl Head {
+    /// The head with which `received` begins. `None`: it is not complete yet.
+    fn parse(received: &[u8]) -> io::Result<Option<Self>> {
+        let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
+        let mut response = httparse::Response::new(&mut headers);
+        let parsed = response.parse(received).map_err(io::Error::other)?;
+        let (httparse::Status::Complete(bytes), Some(status)) = (parsed, response.code) else {
+            return Ok(None);
+        };
+        let fields = response.headers.iter().map(|header| {
+            (header.name.to_ascii_lowercase(), String::from_utf8_lossy(header.value).into_owned())
+        });
+        Ok(Some(Self { bytes, status, fields: fields.collect() }))
+    }
 }
 
 async fn more(stream: &mut Stream, received: &mut BytesMut) -> io::Result<()> {
