@@ -135,14 +135,14 @@ impl Quality {
             let rate = format!("{:.2}", row.mistakes_ms.len() as f64 / hours.max(1e-9));
             let cells = [
                 row.detection_ms.len().to_string(),
-                percentile(&row.detection_ms, 50),
-                percentile(&row.detection_ms, 99),
-                percentile(&row.agreement_ms, 50),
-                percentile(&row.agreement_ms, 99),
+                in_seconds(&row.detection_ms, 50),
+                in_seconds(&row.detection_ms, 99),
+                in_seconds(&row.agreement_ms, 50),
+                in_seconds(&row.agreement_ms, 99),
                 row.missed.to_string(),
                 row.mistakes_ms.len().to_string(),
                 rate,
-                percentile(&row.mistakes_ms, 50),
+                in_seconds(&row.mistakes_ms, 50),
             ];
             put(&mut page, &format!("  {}", scenario.name()), cells.each_ref().map(String::as_str));
         }
@@ -314,12 +314,24 @@ const fn is_gone(state: Health) -> bool {
     matches!(state, Health::Down | Health::Stopped)
 }
 
-/// Percentile in seconds, or a dash if there are no times.
-fn percentile(all_ms: &[u64], percent: usize) -> String {
-    let mut sorted = all_ms.to_vec();
+/// The percentile of `values` by nearest rank; `None` if there are none.
+///
+/// # Panics
+/// If `percent` is not from 1 to 100.
+pub fn percentile<T: Copy + Ord>(values: &[T], percent: usize) -> Option<T> {
+    assert!((1..=100).contains(&percent), "{percent} is no percentile");
+    let mut sorted = values.to_vec();
     sorted.sort_unstable();
-    let rank = (sorted.len() * percent).div_ceil(100).max(1) - 1;
-    sorted.get(rank).map_or_else(|| "-".to_owned(), |ms| format!("{:.2} s", *ms as f64 / 1e3))
+    let rank = (sorted.len() * percent).div_ceil(100);
+    sorted.get(rank.checked_sub(1)?).copied()
+}
+
+/// A percentile in seconds, or a dash if there are no times.
+fn in_seconds(all_ms: &[u64], percent: usize) -> String {
+    match percentile(all_ms, percent) {
+        Some(ms) => format!("{:.2} s", ms as f64 / 1e3),
+        None => "-".to_owned(),
+    }
 }
 
 fn put(page: &mut String, name: &str, cells: [&str; 9]) {
@@ -444,5 +456,15 @@ mod tests {
         assert_eq!(both.rows[&Scenario::Quiet].mistakes_ms.len(), 2);
         assert_eq!(both.rows[&Scenario::Quiet].node_ms, 2 * one.rows[&Scenario::Quiet].node_ms);
         assert_eq!(Quality::default().render(), "");
+    }
+
+    #[test]
+    fn percentile_uses_nearest_rank() {
+        let values = Vec::from_iter((1..=200).rev());
+        assert_eq!(percentile(&values, 50), Some(100));
+        assert_eq!(percentile(&values, 99), Some(198));
+        assert_eq!(percentile(&values, 100), Some(200));
+        assert_eq!(percentile(&values[..1], 1), Some(200));
+        assert_eq!(percentile(&values[..0], 50), None);
     }
 }

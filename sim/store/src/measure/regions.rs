@@ -25,6 +25,7 @@ use super::staleness::{Staleness, ask};
 use crate::events::operator::MeasureBegun;
 use crate::events::world::{Label, PacketSent};
 use crate::machine::NodeNo;
+use crate::quality::percentile;
 use crate::run::cluster::{HTTP_PORT, RPC_PORT, observer_address};
 use crate::run::default_config;
 
@@ -83,7 +84,7 @@ pub fn run(asked: Staleness, distance: Distance) -> Result<Measured, String> {
     let crossed: u64 = sent.filter_map(bytes_across).sum();
     let written = VALUE_BYTES * ages.len();
     let traffic = crossed as f64 / written as f64;
-    Ok(Measured { age_us: half_and_most(ages), put_us: half_and_most(puts), traffic })
+    Ok(Measured { age_us: half_and_most(&ages), put_us: half_and_most(&puts), traffic })
 }
 
 /// The payload of a packet that was sent from one datacenter to the other one. `None`: it was not,
@@ -102,10 +103,8 @@ struct Times {
     puts: Vec<u64>,
 }
 
-fn half_and_most(mut times: Vec<u64>) -> (u64, u64) {
-    times.sort_unstable();
-    let share = |percent: usize| times.get(times.len() * percent / 100).copied().unwrap_or(0);
-    (share(50), share(99))
+fn half_and_most(times: &[u64]) -> (u64, u64) {
+    (percentile(times, 50).unwrap_or(0), percentile(times, 99).unwrap_or(0))
 }
 
 async fn drive(asked: Staleness, distance: Distance) -> Result<Times, String> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use starling_harness::report::Report;
 
-use crate::quality::Quality;
+use crate::quality::{Quality, percentile};
 use crate::report::Measured;
 
 /// The figures of many runs.
@@ -28,10 +28,10 @@ impl starling_harness::sweep::Figures for Figures {
             page += &format!("\n{}\n", self.detector.render().trim_end());
         }
         let all: Vec<u64> = self.converged_ms.values().flatten().copied().collect();
-        let Some(times) = times_to_be_equal(all) else { return page };
+        let Some(times) = times_to_be_equal(&all) else { return page };
         page += &format!("\nequal      after the faults: {times}\n");
         for (period_ms, times) in self.converged_ms.iter().filter(|_| self.converged_ms.len() > 1) {
-            let Some(times) = times_to_be_equal(times.clone()) else { continue };
+            let Some(times) = times_to_be_equal(times) else { continue };
             page += &format!("           {:>5.1} s a period: {times}\n", *period_ms as f64 / 1e3);
         }
         page
@@ -39,11 +39,11 @@ impl starling_harness::sweep::Figures for Figures {
 }
 
 /// Times in words; `None`: there are none.
-fn times_to_be_equal(mut ms: Vec<u64>) -> Option<String> {
-    ms.sort_unstable();
-    let at = |percent: usize| ms.get((ms.len() * percent / 100).min(ms.len().saturating_sub(1)));
-    let seconds = |ms: &u64| *ms as f64 / 1e3;
-    let (half, most, last) = (seconds(at(50)?), seconds(at(99)?), seconds(ms.last()?));
+fn times_to_be_equal(ms: &[u64]) -> Option<String> {
+    let seconds = |percent| percentile(ms, percent).map(|ms| ms as f64 / 1e3);
+    let half = seconds(50)?;
+    let most = seconds(99)?;
+    let last = seconds(100)?;
     let runs = ms.len();
     Some(format!("p50 {half:.1} s, p99 {most:.1} s, slowest {last:.1} s of {runs} runs"))
 }

@@ -7,10 +7,11 @@ use serde::Serialize;
 use crate::dice::Dice;
 
 use super::Factory;
-use super::judge::{self, Detections, percentile};
+use super::judge::{self, Detections};
 use super::network::Network;
 use super::schedule::Schedule;
 use super::simulation::{self, Outcome};
+use crate::quality::percentile;
 
 /// The size of the experiments.
 #[derive(Clone, Debug, PartialEq)]

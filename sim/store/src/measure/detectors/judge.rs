@@ -164,12 +164,3 @@ fn is_running(schedule: &Schedule, index: MemberIndex, from: Instant, to: Instan
         .filter(|(at, dead)| *dead == index && *at <= to)
         .all(|(at, _)| restart_of(schedule, index, at).is_some_and(|back| back <= from))
 }
-
-/// Percentile by nearest rank; `None` if `times` is empty.
-pub fn percentile(times: &[Duration], percent: usize) -> Option<Duration> {
-    assert!((1..=100).contains(&percent), "{percent} is no percentile");
-    let mut sorted = times.to_vec();
-    sorted.sort_unstable();
-    let rank = (sorted.len() * percent).div_ceil(100);
-    sorted.get(rank.checked_sub(1)?).copied()
-}

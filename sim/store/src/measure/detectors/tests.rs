@@ -6,7 +6,7 @@ use rand_chacha::ChaCha8Rng;
 use starling::runtime::time::Instant;
 
 use super::experiment::{self, CrashRow, JoinRow, Plan, Tables};
-use super::judge::{self, percentile};
+use super::judge;
 use super::network::Network;
 use super::schedule::{BEGIN, Incident, Schedule};
 use super::simulation::{self, Change, Outcome};
@@ -284,16 +284,6 @@ fn same_seed_gives_same_run() {
     assert!(first.changes.len() > 20, "something happens");
     assert_eq!(first, simulation::run(&impatient, &schedule(5)));
     assert_ne!(first, simulation::run(&impatient, &schedule(6)));
-}
-
-#[test]
-fn percentile_uses_nearest_rank() {
-    let times: Vec<Duration> = (1..=200).rev().map(Duration::from_secs).collect();
-    assert_eq!(percentile(&times, 50), Some(Duration::from_secs(100)));
-    assert_eq!(percentile(&times, 99), Some(Duration::from_secs(198)));
-    assert_eq!(percentile(&times, 100), Some(Duration::from_secs(200)));
-    assert_eq!(percentile(&times[..1], 1), Some(Duration::from_secs(200)));
-    assert_eq!(percentile(&[], 50), None);
 }
 
 #[test]
