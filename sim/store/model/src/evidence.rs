@@ -30,13 +30,13 @@ pub mod disaster;
 pub mod engines;
 mod membership;
 pub mod network;
+mod notes;
 pub mod operator;
 pub mod policies;
 pub mod protocol;
 pub mod registers;
 pub mod removals;
 mod ring;
-mod steps;
 pub mod witness;
 mod words;
 
@@ -50,9 +50,9 @@ pub use membership::{
     Belief, Ending, Health, HintChange, HintNote, Hints, HintsLeft, Listed, Membership, Process,
     View,
 };
+pub use notes::{Note, Noted, Vote, Written};
 pub use ring::{Cleared, Held, Removed, Ring, RingTaken, Rings};
 pub use starling_harness::effect::{Disturbance, Effect, Fault, Target};
-pub use steps::{Did, Step, Vote, Written};
 pub use words::Words;
 
 /// A key: its index in [`History::keys`].
@@ -98,8 +98,8 @@ pub struct Evidence {
     pub minted: Vec<(KeyIndex, u64)>,
     /// When nodes kept copies of a key, in order of time; `None`: they do not note it.
     pub kept: Option<Vec<Kept>>,
-    /// What nodes did, step by step.
-    pub steps: Vec<Step>,
+    /// What nodes did, step by step. Empty: they do not note it.
+    pub notes: Vec<Note>,
     /// The ways of clients' writes through the cluster, in the order in which they were stored.
     pub writes: Vec<Written>,
     /// The rings of the run, if the ring changed.

@@ -74,8 +74,7 @@ use cluster::nodes::Nodes;
 use cluster::processes::Processes;
 use evidence::claims::Claims;
 use evidence::findings::Findings;
-use evidence::steps::Steps;
-use evidence::{activities, film, observe, removals, samples};
+use evidence::{activities, film, notes, observe, removals, samples};
 use workload::Workload;
 
 /// What the harness and a process of either version share. `sim/store/mixed/main.rs` needs it.
@@ -249,8 +248,7 @@ fn take_claims(plan: &ClusterPlan, driven: &mut Driven, trace: &Trace) {
     let most_siblings = samples::most_siblings(plan, &evidence.history, &claims.found);
     evidence.samples.extend(most_siblings);
     if *tells_steps {
-        let steps = Steps::read(plan, &evidence.history.keys, values, trace);
-        (evidence.steps, evidence.writes) = (steps.steps, steps.writes);
+        notes::read(plan, values, trace, evidence);
     }
     if let Some(membership) = &mut evidence.membership {
         membership.processes = claims.processes;

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::protocol::Noted;
 use crate::evidence::Evidence;
-use crate::evidence::{Effect, RingTaken, Target};
+use crate::evidence::{Effect, Noted, RingTaken, Target};
 use crate::machine::{Machine, NodeNo};
 
 /// Is added to the number of each ring from the recovery on. A cluster that has forgotten a ring
@@ -41,7 +40,7 @@ impl Evidence {
         for ring in &mut taken[place..] {
             ring.number += RECOVERED;
         }
-        for note in self.protocol.notes.iter_mut().filter(|note| note.at_ns >= at_ns) {
+        for note in self.notes.iter_mut().filter(|note| note.at_ns >= at_ns) {
             if let Noted::RingHeard { ring, .. } = &mut note.what {
                 *ring += RECOVERED;
             }

@@ -23,8 +23,8 @@ use crate::evidence::Effect;
 use crate::evidence::Evidence;
 use crate::evidence::core::{Awaited, Core, Missed, Wait};
 use crate::evidence::network::Incident;
-use crate::evidence::protocol::{Note, Noted};
 use crate::evidence::registers::RegisterStep;
+use crate::evidence::{Note, Noted};
 
 /// The healthy core serves each request whose quorum it has, after at most 2 s of retries.
 ///
@@ -81,7 +81,7 @@ fn missed<'a>(
     wait: &Wait,
 ) -> Option<(&'a Missed, &'a [Note])> {
     let Awaited::Handoff(at) = wait.what else { return None };
-    let (write, notes) = (&core.missed[at], &evidence.protocol.notes);
+    let (write, notes) = (&core.missed[at], &evidence.notes);
     Some((write, &notes[notes.partition_point(|note| note.at_ns < write.from_ns)..]))
 }
 
@@ -145,8 +145,7 @@ fn exemption(evidence: &Evidence, core: &Core, wait: &Wait, to_ns: u64) -> Optio
             let losses = [Effect::RolledBack, Effect::SilentLoss, Effect::Damaged]
                 .map(|what| what.on(*node));
             let votes = Noted::Register(RegisterStep::VotesStored { missing: 0 });
-            let mut earlier =
-                evidence.protocol.notes.iter().take_while(|note| note.at_ns < wait.from_ns);
+            let mut earlier = evidence.notes.iter().take_while(|note| note.at_ns < wait.from_ns);
             let is_founder = evidence
                 .network
                 .layout

@@ -34,8 +34,7 @@ use super::steps::{first_of, recovered_ns};
 use super::story::seconds;
 use crate::evidence::Evidence;
 use crate::evidence::calm::after_running;
-use crate::evidence::protocol::Noted;
-use crate::evidence::{Effect, Fault, HintChange, HintNote, Hints, KeyIndex, Target};
+use crate::evidence::{Effect, Fault, HintChange, HintNote, Hints, KeyIndex, Noted, Target};
 use crate::machine::{Machine, NodeNo};
 use crate::oracle::{Check, Invariant, Ledger};
 
@@ -120,7 +119,7 @@ impl Case<'_> {
     /// True if the holder's next process found the hint in its log, as it was before this `end`.
     /// The hint then keeps its age. `hint-stays-dropped` checks whether it may come back.
     fn is_undone(&self, end: &HintNote) -> bool {
-        let notes = &self.evidence.protocol.notes;
+        let notes = &self.evidence.notes;
         let later = &notes[notes.partition_point(|note| note.at_ns < end.at_ns)..];
         let mut removed_in = BTreeMap::new();
         for note in later.iter().filter(|note| note.node == end.holder) {
@@ -177,7 +176,7 @@ impl Case<'_> {
         let losses = [Effect::RolledBack.on(holder), Effect::SilentLoss.on(holder)];
         let mut later = self.evidence.disturbances.iter().filter(|d| d.end_ns >= at_ns);
         // After a restart on an older image, it cannot tell this hint from those of the image.
-        let notes = self.evidence.protocol.notes.iter();
+        let notes = self.evidence.notes.iter();
         let mut own = notes.filter(|note| note.node == holder && note.at_ns >= at_ns);
         let is_retired = self.evidence.disturbances.iter().any(|d| losses.contains(&d.fault))
             && own.any(|note| note.what == Noted::Started)

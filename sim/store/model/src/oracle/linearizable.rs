@@ -33,9 +33,8 @@ use super::knowledge::old_image::is_unrecognized;
 use super::story::seconds;
 use super::{Check, Invariant, Ledger, Violation};
 use crate::evidence::Evidence;
-use crate::evidence::protocol::Noted;
 use crate::evidence::registers::{Asked, Got, If, RegisterStep, Request, Version};
-use crate::evidence::{Effect, Target};
+use crate::evidence::{Effect, Noted, Target};
 use crate::machine::{Machine, NodeNo};
 use register_expiry::Lifetimes;
 
@@ -192,7 +191,7 @@ pub(super) struct Loss {
 
 /// When `node` had all votes again, after it noticed that its directory was replaced at `at_ns`.
 fn recovered_ns(evidence: &Evidence, node: NodeNo, at_ns: u64) -> Option<u64> {
-    let notes = evidence.protocol.notes.iter();
+    let notes = evidence.notes.iter();
     let mut later = notes.filter(|note| note.node == node && note.at_ns >= at_ns);
     later.find(|note| note.what == Noted::Register(RegisterStep::VotesLost))?;
     let stored = Noted::Register(RegisterStep::VotesStored { missing: 0 });
@@ -311,8 +310,7 @@ pub(super) fn report(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::evidence::Disturbance;
-    use crate::evidence::protocol::Note;
+    use crate::evidence::{Disturbance, Note};
     use crate::machine::ClientNo;
 
     const SECOND: u64 = 1_000_000_000;
@@ -458,7 +456,7 @@ mod tests {
             evidence.disturbances =
                 vec![loss(first, 1, SECOND), loss(Effect::RolledBack, 2, 2 * SECOND)];
             let note = |(step, at_ns)| Note { at_ns, node: NodeNo(1), what: Noted::Register(step) };
-            evidence.protocol.notes = steps.map(note).into();
+            evidence.notes = steps.map(note).into();
             assert_eq!(passes(&evidence), expected, "{first:?} {steps:?}");
         }
     }

@@ -25,7 +25,7 @@ pub(crate) fn kinds() -> Vec<&'static str> {
 /// Adds all parts to `observed`, whose public evidence is complete.
 pub(crate) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {
     // The simple store of tests notes no steps, and promises no bounds.
-    if !observed.steps.is_empty() {
+    if !observed.notes.is_empty() {
         network::read(plan, trace, observed);
     }
     addresses::read(plan, trace, observed);

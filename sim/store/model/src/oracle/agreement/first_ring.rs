@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use crate::evidence::Evidence;
-use crate::evidence::protocol::{Note, Noted};
+use crate::evidence::{Note, Noted};
 use crate::machine::NodeNo;
 use crate::oracle::steps::require;
 use crate::oracle::{Check, Invariant, Ledger};

@@ -13,12 +13,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::evidence::Evidence;
-use crate::evidence::protocol::Noted;
-use crate::evidence::{Did, Step, Vote};
+use crate::evidence::{Note, Noted, Vote};
 use crate::machine::NodeNo;
 use crate::oracle::knowledge::disaster;
 use crate::oracle::steps::placement::{newest, ring_of};
-use crate::oracle::steps::{SECOND, faults, first_of, report, require};
+use crate::oracle::steps::{SECOND, first_of, report, require};
 use crate::oracle::{Check, Invariant, Ledger};
 
 /// A replica is given away only to a node with an equal copy.
@@ -41,10 +40,10 @@ pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
 /// Applies rule 1.
 fn moved_early(evidence: &Evidence, found: &mut Ledger) {
     let mut wanted: BTreeSet<(u64, u64)> = BTreeSet::new();
-    for step in &evidence.steps {
-        if let Did::WantReplica { partition, root } = step.what {
+    for step in &evidence.notes {
+        if let Noted::ReplicaWanted { partition, root } = step.what {
             wanted.insert((partition, root));
-        } else if let Did::GiveReplica { partition, root } = step.what {
+        } else if let Noted::HandOverBegun { partition, root } = step.what {
             let words = format!("gave a replica of partition {partition} away uncopied");
             require(found, COPIED, wanted.contains(&(partition, root)), step, &words);
         }
@@ -55,12 +54,12 @@ fn moved_early(evidence: &Evidence, found: &mut Ledger) {
 fn decided_early(evidence: &Evidence, found: &mut Ledger) {
     let mut accepted: BTreeMap<u64, BTreeSet<NodeNo>> = BTreeMap::new();
     let mut lost: BTreeMap<u64, BTreeSet<NodeNo>> = BTreeMap::new();
-    for step in &evidence.steps {
-        if let Did::Vote { after, vote: Vote::Accepted } = step.what {
+    for step in &evidence.notes {
+        if let Noted::Voted { after, vote: Vote::Accepted } = step.what {
             accepted.entry(after).or_default().insert(step.node);
-        } else if let Did::Vote { after, vote: Vote::Lost } = step.what {
+        } else if let Noted::Voted { after, vote: Vote::Lost } = step.what {
             lost.entry(after).or_default().insert(step.node);
-        } else if let Did::Decide { after, voters } = step.what {
+        } else if let Noted::Decided { after, voters } = step.what {
             let [accepted, lost] =
                 [&accepted, &lost].map(|all| all.get(&after).map_or(0, BTreeSet::len) as u64);
             let is_enough = 2 * accepted > voters || 2 * accepted.min(lost) == voters;
@@ -72,28 +71,19 @@ fn decided_early(evidence: &Evidence, found: &mut Ledger) {
 
 /// Applies rule 3.
 fn not_found(evidence: &Evidence, found: &mut Ledger) {
-    let mut partitions = BTreeMap::new();
-    for note in &evidence.protocol.notes {
-        if let Noted::Missed { question, partition } = note.what {
-            partitions.insert(question, partition);
+    let mut misses: BTreeMap<(NodeNo, u64, u64), Vec<&Note>> = BTreeMap::new();
+    for step in &evidence.notes {
+        if let Noted::Missed { question, partition, .. } = step.what {
+            misses.entry((step.node, question, partition)).or_default().push(step);
         }
     }
-    let mut misses: BTreeMap<(NodeNo, u64), Vec<&Step>> = BTreeMap::new();
-    for step in &evidence.steps {
-        if let Did::MissReplica { question, .. } = step.what {
-            misses.entry((step.node, question)).or_default().push(step);
-        }
-    }
-    for ((node, question), misses) in misses {
+    for ((node, _, partition), misses) in misses {
         let rows = misses.chunk_by(|one, next| one.what == next.what);
         let Some(row) = rows.max_by_key(|row| row.len()) else { continue };
         let last = row[IN_VAIN_MAX.min(row.len() - 1)];
         // The first response may be this old.
         let (from_ns, to_ns) = (row[0].at_ns.saturating_sub(SECOND), last.at_ns);
-        let is_vacant = match partitions.get(&question) {
-            Some(partition) => is_vacant(evidence, *partition, (from_ns, to_ns)),
-            None => faults(evidence, 0, to_ns).next().is_some(),
-        };
+        let is_vacant = is_vacant(evidence, partition, (from_ns, to_ns));
         let is_behind = ring_of(evidence, node, row[0].at_ns) < newest(evidence, to_ns);
         let why = first_of([(is_behind, "older-ring"), (is_vacant, "no-holder")]);
         let why = why.or(disaster::exemption(evidence, from_ns, to_ns));

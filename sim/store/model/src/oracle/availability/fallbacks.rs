@@ -9,8 +9,8 @@
 
 use super::super::story::{Story, seconds};
 use crate::evidence::Evidence;
+use crate::evidence::Noted;
 use crate::evidence::Written;
-use crate::evidence::protocol::Noted;
 use crate::machine::NodeNo;
 use crate::oracle::eventual_consistency::writes::ops;
 use crate::oracle::steps::placement::{Peers, Placement, datacenter};
@@ -113,7 +113,7 @@ impl<'a> Stored<'a> {
         let kept = evidence.kept.iter().flatten();
         let in_datacenter =
             kept.map(|k| ((protocol.token(k.key), datacenter(evidence, k.node)), k.at_ns));
-        let hints = protocol.notes.iter().filter_map(|note| {
+        let hints = evidence.notes.iter().filter_map(|note| {
             let Noted::HintStored { token, owner } = note.what else { return None };
             Some(((token, owner), note.at_ns))
         });
@@ -136,6 +136,6 @@ impl<'a> Stored<'a> {
         };
         let is_hinted = write.is_hint || write.hinted_ns.is_some_and(|at_ns| at_ns <= until_ns);
         is_copied
-            || is_hinted && (protocol.notes.is_empty() || self.hints.has((token, owner), time))
+            || is_hinted && (self.evidence.notes.is_empty() || self.hints.has((token, owner), time))
     }
 }

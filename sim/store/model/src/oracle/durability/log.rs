@@ -20,9 +20,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::story::seconds;
 use crate::evidence::Evidence;
-use crate::evidence::protocol::{Note, Noted};
 use crate::evidence::witness::Fact;
-use crate::evidence::{Did, Effect, Step, Vote};
+use crate::evidence::{Effect, Note, Noted, Vote};
 use crate::oracle::steps::{Process, report, require};
 use crate::oracle::{Check, Invariant, Ledger};
 
@@ -54,15 +53,15 @@ pub(crate) fn check(evidence: &Evidence, process: &Process<'_>, found: &mut Ledg
     let mut synced = 0;
     let mut has_synced = false;
     for step in process.steps.iter().copied() {
-        if let Did::BeginBatch(batch) = step.what {
+        if let Noted::BatchBegun(batch) = step.what {
             writing = batch;
-        } else if step.what == Did::Sync {
+        } else if step.what == Noted::FileSynced {
             (synced, has_synced) = (writing, true);
-        } else if step.what == Did::BeginVote {
+        } else if step.what == Noted::VoteBegun {
             has_synced = false;
-        } else if let Did::Vote { vote: Vote::Accepted, .. } = step.what {
+        } else if let Noted::Voted { vote: Vote::Accepted, .. } = step.what {
             require(found, VOTE, has_synced, step, "voted for a ring, and synced nothing before");
-        } else if let Did::Ack { batch, is_handed_over } = step.what {
+        } else if let Noted::Acked { batch, is_handed_over } = step.what {
             let known = batches.get(&batch);
             if !is_handed_over && !evidence.rules.sync_always {
                 late(evidence, step, known, found);
@@ -78,12 +77,12 @@ pub(crate) fn check_files(process: &[&Note], found: &mut Ledger) {
     let mut is_named = false;
     let mut unsaved = BTreeSet::new();
     for note in process.iter().copied() {
-        if let Noted::BatchBegun | Noted::DirectorySynced = note.what {
+        if let Noted::BatchBegun(_) | Noted::DirectorySynced = note.what {
             is_named = note.what == Noted::DirectorySynced;
         } else if note.what == Noted::SegmentRolled {
             let words = "wrote to a new segment of its log, and did not sync the directory";
             require(found, SEGMENT, is_named, note, words);
-        } else if let Noted::HandOverBegun(partition) = note.what {
+        } else if let Noted::HandOverBegun { partition, .. } = note.what {
             unsaved.insert(partition);
         } else if note.what == Noted::Fact(Fact::RingFile) {
             unsaved.clear();
@@ -99,9 +98,9 @@ fn batches(process: &Process<'_>) -> BTreeMap<u64, Batch> {
     let mut batches = BTreeMap::new();
     let mut free_ns = 0;
     for step in &process.steps {
-        if let Did::BeginBatch(batch) = step.what {
+        if let Noted::BatchBegun(batch) = step.what {
             batches.entry(batch).or_insert(Batch { begun_ns: step.at_ns, free_ns });
-        } else if let Did::WriteBatch(_) = step.what {
+        } else if let Noted::BatchWritten(_) = step.what {
             free_ns = step.at_ns;
         }
     }
@@ -109,7 +108,7 @@ fn batches(process: &Process<'_>) -> BTreeMap<u64, Batch> {
 }
 
 /// Applies rule 3.
-fn late(evidence: &Evidence, ack: &Step, batch: Option<&Batch>, found: &mut Ledger) {
+fn late(evidence: &Evidence, ack: &Note, batch: Option<&Batch>, found: &mut Ledger) {
     let Some(batch) = batch else {
         found.count(INTERVAL, Some(UNSEEN));
         return;

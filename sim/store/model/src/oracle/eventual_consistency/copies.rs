@@ -12,8 +12,7 @@
 use std::collections::BTreeMap;
 
 use crate::evidence::Evidence;
-use crate::evidence::protocol::{Note, Noted};
-use crate::evidence::{Did, Health, KeyIndex, Step};
+use crate::evidence::{Health, KeyIndex, Note, Noted};
 use crate::machine::NodeNo;
 use crate::oracle::steps::placement::{Peers, Placement};
 use crate::oracle::steps::{Process, Times, report, require};
@@ -27,7 +26,7 @@ const DISTRUSTED: Check = Check::safety(Invariant::StaleRead, "older-directory")
 const WRITES_KEPT: Check = Check::safety(Invariant::LostWrite, "writes-since-damage");
 
 pub(crate) fn check(evidence: &Evidence, processes: &[Process<'_>], found: &mut Ledger) {
-    let notes = evidence.protocol.notes.iter();
+    let notes = evidence.notes.iter();
     let damages = notes.filter(|note| matches!(note.what, Noted::Damaged { .. }));
     let damages = Times::new(damages.map(|note| (note.node, note.at_ns)));
     for process in processes {
@@ -35,14 +34,14 @@ pub(crate) fn check(evidence: &Evidence, processes: &[Process<'_>], found: &mut 
         let mut compared: BTreeMap<(KeyIndex, NodeNo), u64> = BTreeMap::new();
         let mut distrusts = false;
         for step in process.steps.iter().copied() {
-            if let Did::Compare { key, with } = step.what {
+            if let Noted::KeyCompared { key, with } = step.what {
                 compared.insert((key, with), step.at_ns);
-            } else if step.what == Did::DistrustFolder {
+            } else if step.what == Noted::FolderDistrusted {
                 distrusts = true;
-            } else if step.what == Did::RenewId {
+            } else if step.what == Noted::IdRenewed {
                 let words = "trusts its folder, though that is an older copy";
                 require(found, DISTRUSTED, distrusts, step, words);
-            } else if let Did::Verify(key) = step.what {
+            } else if let Noted::KeyVerified(key) = step.what {
                 let is_compared = |home: &NodeNo| {
                     compared.get(&(key, *home)).is_some_and(|at_ns| {
                         !damages.has(process.node, (at_ns + 1, step.at_ns.saturating_sub(1)))
@@ -56,7 +55,7 @@ pub(crate) fn check(evidence: &Evidence, processes: &[Process<'_>], found: &mut 
 
 fn verified(
     evidence: &Evidence,
-    (step, key): (&Step, KeyIndex),
+    (step, key): (&Note, KeyIndex),
     started_ns: u64,
     is_compared: impl Fn(&NodeNo) -> bool,
     found: &mut Ledger,
@@ -88,7 +87,7 @@ fn verified(
 }
 
 /// What the process takes `member` for.
-fn belief(evidence: &Evidence, at: &Step, member: NodeNo, started_ns: u64) -> Option<Health> {
+fn belief(evidence: &Evidence, at: &Note, member: NodeNo, started_ns: u64) -> Option<Health> {
     let beliefs = evidence.membership.iter().flat_map(|membership| &membership.beliefs);
     let mut of_both = beliefs.filter(|b| (b.observer, b.subject) == (at.node, member));
     of_both.rfind(|b| (started_ns..=at.at_ns).contains(&b.at_ns)).map(|b| b.state)

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::evidence::Evidence;
-use crate::evidence::protocol::{Note, Noted};
+use crate::evidence::{Note, Noted};
 use crate::oracle::steps::require;
 use crate::oracle::{Check, Invariant, Ledger};
 
@@ -22,7 +22,7 @@ const DIGEST: Check = Check::safety(Invariant::Convergence, "distinct-digests");
 pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     let mut dots = BTreeSet::new();
     let mut contexts = BTreeMap::new();
-    for note in &evidence.protocol.notes {
+    for note in &evidence.notes {
         if let Noted::Minted { key, dot, is_stored } = note.what {
             let words = "minted a dot that an earlier write of the key has";
             require(found, UNIQUE_DOT, dots.insert((key, dot)), note, words);

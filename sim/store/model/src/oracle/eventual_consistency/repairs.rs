@@ -12,8 +12,7 @@
 use std::collections::BTreeMap;
 
 use crate::evidence::Evidence;
-use crate::evidence::protocol::Noted;
-use crate::evidence::{Did, Operation};
+use crate::evidence::{Noted, Operation};
 use crate::machine::NodeNo;
 use crate::oracle::steps::placement::{Placement, newest, ring_of};
 use crate::oracle::steps::{
@@ -36,11 +35,11 @@ const READ_NS: u64 = 8 * SECOND;
 pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     let protocol = &evidence.protocol;
     let copies = Times::of_copies(evidence);
-    let refused = Times::new(protocol.notes.iter().filter_map(|note| {
+    let refused = Times::new(evidence.notes.iter().filter_map(|note| {
         let Noted::KeptWriteRefused(token) = note.what else { return None };
         Some(((token, note.node), note.at_ns))
     }));
-    let overdue = Times::new(protocol.notes.iter().filter_map(|note| {
+    let overdue = Times::new(evidence.notes.iter().filter_map(|note| {
         let Noted::ReadOverdue(token) = note.what else { return None };
         Some(((token, note.node), note.at_ns))
     }));
@@ -48,8 +47,8 @@ pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     for op in &evidence.history.ops {
         requests.entry((protocol.token(op.key), op.node)).or_default().push(op);
     }
-    for step in &evidence.steps {
-        let Did::FindBehind { key, home } = step.what else { continue };
+    for step in &evidence.notes {
+        let Noted::FoundBehind { key, home } = step.what else { continue };
         let (node, at_ns, token) = (step.node, step.at_ns, protocol.token(key));
         let is_fresh = !overdue.has((token, node), (at_ns, at_ns));
         require(found, FRESH_REPAIR, is_fresh, step, "began a repair after its read's deadline");

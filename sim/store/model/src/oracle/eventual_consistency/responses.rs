@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::evidence::Effect;
 use crate::evidence::Evidence;
-use crate::evidence::protocol::{Note, Noted};
 use crate::evidence::witness::Fact;
+use crate::evidence::{Note, Noted};
 use crate::machine::NodeNo;
 use crate::oracle::hinted_handoff::may_be_unsynced;
 use crate::oracle::steps::{report, require};
@@ -69,7 +69,7 @@ pub(crate) fn check_offers(evidence: &Evidence, found: &mut Ledger) {
     };
     let (mut dropped, mut started_ns) = (BTreeMap::new(), BTreeMap::new());
     let mut offers = BTreeMap::new();
-    for note in &evidence.protocol.notes {
+    for note in &evidence.notes {
         if note.what == Noted::Started {
             started_ns.insert(note.node, note.at_ns);
         } else if let Noted::Fact(Fact::Sibling { key, sibling, is_held }) = note.what {
@@ -98,7 +98,7 @@ pub(crate) fn check_offers(evidence: &Evidence, found: &mut Ledger) {
 /// Checks the rounds of registers. The rounds of one request share their votes.
 pub(crate) fn check_rounds(evidence: &Evidence, found: &mut Ledger) {
     let mut votes = BTreeSet::new();
-    for note in &evidence.protocol.notes {
+    for note in &evidence.notes {
         if let Noted::Fact(Fact::Voted { round, replica, is_settled }) = note.what {
             votes.extend([(round, replica, false), (round, replica, is_settled)]);
         } else if let Noted::Fact(Fact::Won { round, ring, is_read }) = note.what
@@ -126,9 +126,9 @@ mod tests {
     /// The checks that fail if the nodes note these things, one after the other.
     fn failing(mut evidence: Evidence, steps: &[(u32, Noted)]) -> Vec<Check> {
         let note = |(at_ns, &(node, what))| Note { at_ns, node: NodeNo(node), what };
-        evidence.protocol.notes = (0..).zip(steps).map(note).collect();
+        evidence.notes = (0..).zip(steps).map(note).collect();
         let mut found = Ledger::default();
-        check_reads(&Vec::from_iter(&evidence.protocol.notes), &mut found);
+        check_reads(&Vec::from_iter(&evidence.notes), &mut found);
         check_offers(&evidence, &mut found);
         check_rounds(&evidence, &mut found);
         found.violations.into_iter().map(|found| found.check).collect()

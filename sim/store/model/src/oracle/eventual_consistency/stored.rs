@@ -6,7 +6,7 @@
 use super::super::story::Story;
 use crate::evidence::Evidence;
 use crate::evidence::engines::Step;
-use crate::evidence::{Did, Kind, Outcome};
+use crate::evidence::{Kind, Noted, Outcome};
 use crate::oracle::steps::Times;
 use crate::oracle::{Check, Invariant, Ledger};
 
@@ -26,8 +26,8 @@ pub(crate) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Ledger) 
             }
         }
     }
-    for step in &evidence.steps {
-        if let Did::GrowHint { key, .. } = step.what {
+    for step in &evidence.notes {
+        if let Noted::LocalHintGrown { key, .. } = step.what {
             writes.push(((evidence.protocol.token(key), step.node), step.at_ns));
         }
     }

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::evidence::Evidence;
+use crate::evidence::Noted;
 use crate::evidence::engines::Step;
-use crate::evidence::protocol::Noted;
 use crate::machine::NodeNo;
 use crate::oracle::steps::placement::Placement;
 use crate::oracle::steps::{Moment, report, require};
@@ -33,7 +33,7 @@ pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     let quiet_ns = evidence.protocol.quiet_ns * 100 / CLOCK_PERCENT_MAX;
     let mut confirmed = BTreeSet::new();
     let mut first_ns = BTreeMap::new();
-    for note in &evidence.protocol.notes {
+    for note in &evidence.notes {
         if let Noted::TombstoneConfirmed { key, digest } = note.what {
             confirmed.insert((key, digest, note.node));
             first_ns.entry((key, digest)).or_insert(note.at_ns);
@@ -64,7 +64,7 @@ fn check_hints(evidence: &Evidence, found: &mut Ledger) {
     let stays = |node: &NodeNo| evidence.rings.seen.iter().all(|ring| ring.owners.contains(node));
     let founders = evidence.network.layout.iter().flat_map(|layout| layout.founders());
     let owners: Vec<NodeNo> = founders.filter(stays).collect();
-    for note in &evidence.protocol.notes {
+    for note in &evidence.notes {
         let hints = hints_of_node.entry(note.node).or_default();
         if note.what == Noted::Started {
             hints.clear();

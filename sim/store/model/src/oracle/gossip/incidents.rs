@@ -8,8 +8,7 @@
 use super::{Span, Watch};
 use crate::evidence::Evidence;
 use crate::evidence::core::Core;
-use crate::evidence::protocol::Noted;
-use crate::evidence::{Health, Process};
+use crate::evidence::{Health, Noted, Process};
 use crate::machine::NodeNo;
 use crate::oracle::story::seconds;
 use crate::oracle::{Check, Invariant, Ledger};
@@ -64,7 +63,7 @@ impl Watch<'_> {
             return;
         }
         for observer in self.running(span) {
-            let notes = evidence.protocol.notes.iter().filter(|note| {
+            let notes = evidence.notes.iter().filter(|note| {
                 note.node == observer.node && (span.from_ns..span.to_ns).contains(&note.at_ns)
             });
             for node in self.nodes().into_iter().filter(|node| *node != observer.node) {
@@ -84,7 +83,7 @@ impl Watch<'_> {
     }
 
     fn judge_pings(&self, evidence: &Evidence, found: &mut Ledger) {
-        let (notes, Some(layout)) = (&evidence.protocol.notes, &evidence.network.layout) else {
+        let (notes, Some(layout)) = (&evidence.notes, &evidence.network.layout) else {
             return;
         };
         for (at, note) in notes.iter().enumerate() {

@@ -21,9 +21,8 @@ use std::collections::BTreeMap;
 use super::super::story::seconds;
 use crate::evidence::Evidence;
 use crate::evidence::network::Incident;
-use crate::evidence::protocol::{Note, Noted};
 use crate::evidence::{
-    Did, Disturbance, Effect, Ending, Health, Membership, Process, Step, Target,
+    Disturbance, Effect, Ending, Health, Membership, Note, Noted, Process, Target,
 };
 use crate::machine::{Machine, NodeNo};
 use crate::oracle::steps::{Moment, concerns, faults, first_of, report, require};
@@ -45,11 +44,11 @@ const LONG: u64 = 4;
 
 pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     let Some(membership) = &evidence.membership else { return };
-    if evidence.steps.is_empty() {
+    if evidence.notes.is_empty() {
         return;
     }
-    for step in &evidence.steps {
-        let Did::TakeForDown { member, silent_ns } = step.what else { continue };
+    for step in &evidence.notes {
+        let Noted::TakenForDown { member, silent_ns } = step.what else { continue };
         found.count(JUST_HEARD, None);
         if silent_ns < SILENT_MIN * membership.interval_ns {
             let words = format!(
@@ -167,9 +166,9 @@ fn own_pause(
     });
     let of_node = |d: &&Disturbance| d.fault.hits(Machine::Node(node)) && *d != pause;
     let mut others = evidence.disturbances.iter().filter(of_node);
-    let noticed = |step: &Step| {
+    let noticed = |step: &Note| {
         let then = (pause.end_ns..=until_ns).contains(&step.at_ns);
-        step.node == node && step.what == Did::NoticePause && then
+        step.node == node && step.what == Noted::PauseNoticed && then
     };
     // Gossip, which notices pauses, begins at some point of the start.
     let ran = ran && !evidence.network.has(Incident::Starting(node), around.0, pause.start_ns);
@@ -177,7 +176,7 @@ fn own_pause(
         (until_ns >= membership.end_ns, "run-ended"),
         (!ran || others.any(|d| d.overlaps(around.0, around.1)), "node-fault"),
     ]);
-    if found.count(OWN_PAUSE, why) && !evidence.steps.iter().any(noticed) {
+    if found.count(OWN_PAUSE, why) && !evidence.notes.iter().any(noticed) {
         let words = "ran on after a pause, and did not notice that its process had stood still";
         report(found, OWN_PAUSE, Moment(node, pause.end_ns), words);
     }

@@ -10,8 +10,7 @@ use super::{FOUND, Span, Watch, is_gone, is_mild};
 use crate::evidence::Evidence;
 use crate::evidence::core::Core;
 use crate::evidence::network::Incident;
-use crate::evidence::protocol::Noted;
-use crate::evidence::{Disturbance, Effect, Health, Process};
+use crate::evidence::{Disturbance, Effect, Health, Noted, Process};
 use crate::machine::{Machine, NodeNo};
 use crate::oracle::core::circumstances;
 
@@ -124,7 +123,7 @@ impl Watch<'_> {
         down: Span,
         found: &mut Ledger,
     ) {
-        let notes = evidence.protocol.notes.iter();
+        let notes = evidence.notes.iter();
         let mut own = notes.filter(|note| {
             note.node == observer.node && (healthy_ns..down.to_ns).contains(&note.at_ns)
         });

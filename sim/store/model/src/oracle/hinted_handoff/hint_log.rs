@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use crate::evidence::Effect;
 use crate::evidence::Evidence;
-use crate::evidence::protocol::{Note, Noted};
+use crate::evidence::{Note, Noted};
 use crate::oracle::steps::{faults, report, require};
 use crate::oracle::{Check, Invariant, Ledger};
 

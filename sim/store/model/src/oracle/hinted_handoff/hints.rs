@@ -13,8 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::evidence::Evidence;
-use crate::evidence::protocol::Noted;
-use crate::evidence::{Did, HintChange, KeyIndex, Step};
+use crate::evidence::{HintChange, KeyIndex, Note, Noted};
 use crate::machine::NodeNo;
 use crate::oracle::steps::placement::{Placement, datacenter};
 use crate::oracle::steps::{Times, report, require};
@@ -34,21 +33,21 @@ struct Sent {
 pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     remote(evidence, found);
     let mut sent: BTreeMap<(NodeNo, KeyIndex, NodeNo), Sent> = BTreeMap::new();
-    for step in &evidence.steps {
+    for step in &evidence.notes {
         let node = step.node;
-        if step.what == Did::Start {
+        if step.what == Noted::Started {
             sent.retain(|(holder, ..), _| *holder != node);
-        } else if let Did::SendHint { key, owner } = step.what {
+        } else if let Noted::LocalHintSent { key, owner } = step.what {
             sent.insert((node, key, owner), Sent { at_ns: step.at_ns, ..Sent::default() });
-        } else if let Did::GrowHint { key, owner } = step.what {
+        } else if let Noted::LocalHintGrown { key, owner } = step.what {
             if let Some(sent) = sent.get_mut(&(node, key, owner)) {
                 sent.has_grown = true;
             }
-        } else if let Did::TakeHint(key) = step.what {
+        } else if let Noted::HintTaken(key) = step.what {
             for (_, sent) in sent.iter_mut().filter(|((_, of, _), _)| *of == key) {
                 sent.taken_by.insert(node);
             }
-        } else if let Did::EndHint { key, owner, how } = step.what {
+        } else if let Noted::LocalHintEnded { key, owner, how } = step.what {
             let Some(sent) = sent.remove(&(node, key, owner)) else { continue };
             found.count(DELIVERED, None);
             if let Some(why) = wrong(evidence, (step, key), (owner, how), &sent) {
@@ -63,7 +62,7 @@ pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
 /// Why the hint must not be dropped.
 fn wrong(
     evidence: &Evidence,
-    (step, key): (&Step, KeyIndex),
+    (step, key): (&Note, KeyIndex),
     (owner, how): (NodeNo, HintChange),
     sent: &Sent,
 ) -> Option<String> {
@@ -91,7 +90,7 @@ fn remote(evidence: &Evidence, found: &mut Ledger) {
     let kept = evidence.kept.iter().flatten();
     let kept = Times::new(kept.map(|k| ((k.key, datacenter(evidence, k.node)), k.at_ns)));
     let mut sent_ns = BTreeMap::new();
-    for note in &evidence.protocol.notes {
+    for note in &evidence.notes {
         if let Noted::RemoteHintSent { key, owner } = note.what {
             sent_ns.insert((note.node, key, owner), note.at_ns);
         } else if let Noted::RemoteHintDelivered { key, owner } = note.what {

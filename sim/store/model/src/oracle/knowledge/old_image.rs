@@ -2,9 +2,9 @@
 //! was taken: it reaches no node that has seen that later process.
 
 use crate::evidence::Disturbance;
-use crate::evidence::Evidence;
 use crate::evidence::network::Incident;
-use crate::evidence::protocol::{Noted, Record};
+use crate::evidence::protocol::Record;
+use crate::evidence::{Evidence, Noted};
 use crate::machine::{Machine, NodeNo};
 
 /// A node saves the generation of a process within this time after it has heard of it.
@@ -21,7 +21,7 @@ pub(crate) fn is_unrecognized(evidence: &Evidence, node: NodeNo, image: &Disturb
         return false;
     }
     let Some(back_ns) = starts.filter(|ns| *ns >= image.end_ns).min() else { return false };
-    let recovery = evidence.protocol.notes.iter().find(|note| {
+    let recovery = evidence.notes.iter().find(|note| {
         note.node == node && note.at_ns >= back_ns && note.what == Noted::HintsRetired
     });
     let ready = evidence.network.overlapping(Incident::Starting(node), back_ns, back_ns).next();
@@ -55,8 +55,7 @@ fn hides(d: &Disturbance, other: NodeNo, node: NodeNo) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::evidence::protocol::Note;
-    use crate::evidence::{Effect, Membership, Process};
+    use crate::evidence::{Effect, Membership, Note, Process};
 
     const S: u64 = 1_000_000_000;
 
@@ -73,7 +72,7 @@ mod tests {
             vec![fault(Effect::Down, 2, (25, 40)), fault(Effect::Down, 3, n3_down_s)];
         let processes = [0, 10, 30].map(|s| Process { node, start_ns: s * S, end: None }).into();
         run.membership = Some(Membership { processes, ..Membership::default() });
-        run.protocol.notes = vec![Note { at_ns: recovers_s * S, node, what: Noted::HintsRetired }];
+        run.notes = vec![Note { at_ns: recovers_s * S, node, what: Noted::HintsRetired }];
         for observer in [NodeNo(2), NodeNo(3)] {
             let start_ns = Some(seen_start_s * S);
             run.protocol.records.push(Record { at_ns: 11 * S, observer, subject: node, start_ns });

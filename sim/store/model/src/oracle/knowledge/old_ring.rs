@@ -5,8 +5,7 @@ use std::ops::Range;
 
 use crate::evidence::Evidence;
 use crate::evidence::calm::has_calm;
-use crate::evidence::protocol::Noted;
-use crate::evidence::{Operation, RingTaken, Target};
+use crate::evidence::{Noted, Operation, RingTaken, Target};
 use crate::machine::{Machine, NodeNo};
 
 /// Without faults, a node connects to one that it has heard, and has its ring, in this time.
@@ -51,7 +50,7 @@ pub(crate) fn is_unaware(evidence: &Evidence, node: NodeNo, at_ns: u64) -> bool 
     if own >= newest || nodes.filter_map(|at| evidence.stored_ring(at, at_ns)).any(must_have_told) {
         return false;
     }
-    let notes = &evidence.protocol.notes;
+    let notes = &evidence.notes;
     let since = &notes[notes.partition_point(|note| note.at_ns < replaced_ns)..];
     for note in since.iter().take_while(|note| note.at_ns < at_ns) {
         if let Noted::RingHeard { ring, from, .. } = note.what

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::evidence::Evidence;
-use crate::evidence::protocol::Noted;
+use crate::evidence::Noted;
 use crate::evidence::registers::RegisterStep;
 use crate::machine::NodeNo;
 use crate::oracle::steps::require;
@@ -26,7 +26,7 @@ pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
     let mut without_votes = BTreeSet::new();
     // Places in the order of the notes.
     let (mut begun, mut helped) = (BTreeMap::new(), BTreeMap::new());
-    for (place, note) in evidence.protocol.notes.iter().enumerate() {
+    for (place, note) in evidence.notes.iter().enumerate() {
         if note.what == Noted::Started {
             without_votes.remove(&note.node);
         }
@@ -66,7 +66,7 @@ pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
 mod tests {
     use super::RegisterStep::*;
     use super::*;
-    use crate::evidence::protocol::Note;
+    use crate::evidence::Note;
 
     #[test]
     fn each_rule_has_its_edge() {
@@ -86,7 +86,7 @@ mod tests {
             let (mut evidence, mut found) = (Evidence::default(), Ledger::default());
             let note =
                 |&(node, step)| Note { at_ns: 0, node: NodeNo(node), what: Noted::Register(step) };
-            evidence.protocol.notes = steps.iter().map(note).collect();
+            evidence.notes = steps.iter().map(note).collect();
             evidence.registers.replicas = 3;
             check(&evidence, &mut found);
             assert_eq!(found.violations.is_empty(), passes, "{steps:?}");

@@ -39,8 +39,7 @@ use super::story::{Story, seconds};
 use crate::events::node;
 use crate::evidence::Evidence;
 use crate::evidence::calm::after_running;
-use crate::evidence::protocol::{Note, Noted};
-use crate::evidence::{Did, Disturbance, Effect, Fault, Step, Target};
+use crate::evidence::{Disturbance, Effect, Fault, Note, Noted, Target};
 use crate::machine::{Machine, NodeNo};
 use crate::oracle::{Check, Invariant, Ledger, Violation};
 
@@ -65,7 +64,7 @@ pub(super) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Ledger) 
         self_checks(process, found);
     }
     let mut of_nodes: BTreeMap<NodeNo, Vec<&Note>> = BTreeMap::new();
-    for note in &evidence.protocol.notes {
+    for note in &evidence.notes {
         of_nodes.entry(note.node).or_default().push(note);
     }
     for notes in of_nodes.values() {
@@ -103,7 +102,7 @@ pub(super) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Ledger) 
 
 fn self_checks(process: &Process<'_>, found: &mut Ledger) {
     for step in process.steps.iter().copied() {
-        let Did::FindWrong(event) = step.what else { continue };
+        let Noted::FoundWrong(event) = step.what else { continue };
         let known = SELF_CHECKS.iter().find(|known| known.0 == event);
         let check = known.map_or(OTHER_SELF_CHECK, |known| known.1);
         require(found, check, false, step, &format!("finds its own work wrong: {event}"));
@@ -113,18 +112,18 @@ fn self_checks(process: &Process<'_>, found: &mut Ledger) {
 /// The steps of one process.
 pub(super) struct Process<'a> {
     pub(super) node: NodeNo,
-    pub(super) steps: Vec<&'a Step>,
+    pub(super) steps: Vec<&'a Note>,
 }
 
 /// The steps of each process, in the order of the nodes.
 fn processes(evidence: &Evidence) -> Vec<Process<'_>> {
-    let mut of_nodes: BTreeMap<NodeNo, Vec<&Step>> = BTreeMap::new();
-    for step in &evidence.steps {
+    let mut of_nodes: BTreeMap<NodeNo, Vec<&Note>> = BTreeMap::new();
+    for step in &evidence.notes {
         of_nodes.entry(step.node).or_default().push(step);
     }
     let mut processes = Vec::new();
     for (node, steps) in of_nodes {
-        let starts = steps.chunk_by(|_, next| next.what != Did::Start);
+        let starts = steps.chunk_by(|_, next| next.what != Noted::Started);
         processes.extend(starts.map(|steps| Process { node, steps: steps.to_vec() }));
     }
     processes
@@ -132,12 +131,6 @@ fn processes(evidence: &Evidence) -> Vec<Process<'_>> {
 
 /// The node and the time of a step.
 pub(super) struct Moment(pub(super) NodeNo, pub(super) u64);
-
-impl From<&Step> for Moment {
-    fn from(step: &Step) -> Self {
-        Self(step.node, step.at_ns)
-    }
-}
 
 impl From<&Note> for Moment {
     fn from(note: &Note) -> Self {

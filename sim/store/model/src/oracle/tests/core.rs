@@ -6,9 +6,10 @@ use super::{availability, membership};
 use crate::evidence::Evidence;
 use crate::evidence::core::{Awaited, Core, Missed, Wait};
 use crate::evidence::network::Incident;
-use crate::evidence::protocol::{Note, Noted};
 use crate::evidence::registers::RegisterStep;
-use crate::evidence::{Disturbance, Effect, HintChange, HintNote, Hints, KeyIndex, Removed};
+use crate::evidence::{
+    Disturbance, Effect, HintChange, HintNote, Hints, KeyIndex, Note, Noted, Removed,
+};
 use crate::machine::NodeNo;
 use crate::plan::incidents::{self, Failure};
 
@@ -21,7 +22,7 @@ fn phase(beliefs: &str, faults: &[Disturbance]) -> Evidence {
     run.rules.recovery_ns = 1_000 * MS;
     run.disturbances = [faults, &[during(5_000, 9_000, Effect::Paused.on(node(3)))]].concat();
     let votes = Noted::Register(RegisterStep::VotesStored { missing: 0 });
-    run.protocol.notes = vec![note(0, 1, votes), note(0, 2, votes)];
+    run.notes = vec![note(0, 1, votes), note(0, 2, votes)];
     let (nodes, outside) = (vec![NodeNo(1), NodeNo(2)], vec![NodeNo(3)]);
     run.core =
         Some(Core { nodes, outside, from_ns: 5_000 * MS, until_ns: 9_000 * MS, ..Core::default() });
@@ -57,7 +58,7 @@ fn a_missed_write_has_a_hint_and_arrives_unless_that_expires() {
         (9_501, vec![hint(7), expired(9_500, 8)], "violation"),
     ] {
         let mut run = waiting(Awaited::Handoff(0), undone_ms);
-        run.protocol.notes.extend(&notes);
+        run.notes.extend(&notes);
         assert_eq!(verdict(&run, "hint-arrives"), expected, "{notes:?}");
     }
 }
@@ -80,7 +81,7 @@ fn a_hint_is_quarantined_only_by_a_later_process_on_an_older_image() {
             what: HintChange::Stored,
         };
         run.hints = Some(Hints { steps: vec![stored], left: Some(vec![]), ..Hints::default() });
-        run.protocol.notes = notes;
+        run.notes = notes;
         assert_eq!(verdict(&run, "hint-kept"), expected);
     }
 }
@@ -92,7 +93,7 @@ fn a_hint_is_lost_only_with_the_removal_of_its_holder() {
     {
         let mut run = waiting(Awaited::Handoff(0), 9_501);
         let hint = Noted::HintStored { token: 7, owner: Some(NodeNo(3)) };
-        run.protocol.notes.push(note(8_001, 1, hint));
+        run.notes.push(note(8_001, 1, hint));
         run.rings.removed.push(Removed {
             node: NodeNo(removed),
             from_ns: 0,
@@ -123,7 +124,7 @@ fn a_case_within_the_grace_is_only_late() {
 fn a_register_needs_replicas_that_have_got_their_first_votes() {
     for (at_ms, expected) in [(8_999, "violation"), (9_000, "unverified")] {
         let mut run = waiting(Awaited::Vote, 9_501);
-        run.protocol.notes[1].at_ns = at_ms * MS;
+        run.notes[1].at_ns = at_ms * MS;
         assert_eq!(verdict(&run, "core-serves"), expected);
     }
 }

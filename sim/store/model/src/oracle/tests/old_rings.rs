@@ -4,8 +4,9 @@ use super::data::verdict;
 use super::notation::{MS, during, node};
 use super::{availability, membership};
 use crate::evidence::Evidence;
-use crate::evidence::protocol::{Note, Noted};
-use crate::evidence::{Cleared, Effect, Held, Hints, KeyIndex, Removed, Ring, RingTaken};
+use crate::evidence::{
+    Cleared, Effect, Held, Hints, KeyIndex, Note, Noted, Removed, Ring, RingTaken,
+};
 use crate::machine::NodeNo;
 
 /// At 50 ms, the nodes `informed` take a ring in which n4 and n5 replace n1 and n3.
@@ -59,7 +60,7 @@ fn an_empty_node_must_fetch_a_ring_that_it_has_heard_of() {
         let mut run = changed("", &[2]);
         run.rings.held = vec![held(4, 101, None), held(1, 5_000, to_ms)];
         run.disturbances = vec![during(0, 200, Effect::RolledBack.on(node(1)))];
-        run.protocol.notes = vec![note];
+        run.notes = vec![note];
         assert_eq!(verdict(&run, "one-holder"), expected, "{note:?}");
         let taken = |at, number| RingTaken { node: NodeNo(at), number, digest: 0, at_ns: 300 * MS };
         run.rings.taken.extend([taken(1, 2), taken(2, 3)]);
@@ -104,7 +105,7 @@ fn quorums_of_two_rings_may_miss_each_other_only_while_the_newer_one_is_hidden()
                 during(0, 200, Effect::RolledBack.on(node(wiped))),
                 during(100, cut_until_ms, Effect::LinkCut.on_link(node(2), node(wiped))),
             ];
-            run.protocol.notes = vec![heard(wiped, 2, 2, 300)];
+            run.notes = vec![heard(wiped, 2, 2, 300)];
             for check in ["stale-read", "read-after"] {
                 assert_eq!(
                     verdict(&run, check),
@@ -137,7 +138,7 @@ fn gossiping(notes: Vec<Note>) -> Evidence {
     let mut run = changed("", &[2]);
     run.membership = membership::cluster(3, &[], "").membership;
     run.membership.as_mut().unwrap().interval_ns = 1_000 * MS;
-    run.protocol.notes = notes;
+    run.notes = notes;
     run
 }
 

@@ -3,11 +3,11 @@
 use super::notation::{MS, during, node, parse};
 use crate::evidence::Evidence;
 use crate::evidence::network::Incident;
-use crate::evidence::protocol::{Note, Noted, Probe};
+use crate::evidence::protocol::Probe;
 use crate::evidence::witness::Fact;
 use crate::evidence::{
-    Belief, Cleared, Did, Effect, Ending, Health, Held, HintChange, HintNote, Kept, KeyIndex,
-    Membership, Process, Removed, Ring, RingTaken, Step, Written,
+    Belief, Cleared, Effect, Ending, Health, Held, HintChange, HintNote, Kept, KeyIndex,
+    Membership, Note, Noted, Process, Removed, Ring, RingTaken, Written,
 };
 use crate::machine::NodeNo;
 use crate::oracle::judge;
@@ -26,17 +26,18 @@ fn cluster() -> Evidence {
 }
 
 /// n1 does these steps, one every 10 ms from 20 s on.
-fn stepping(steps: &[Did]) -> Evidence {
-    let step = |(at, what): (u64, &Did)| Step { at_ns: at * 10 * MS, node: NodeNo(1), what: *what };
+fn stepping(steps: &[Noted]) -> Evidence {
+    let step =
+        |(at, what): (u64, &Noted)| Note { at_ns: at * 10 * MS, node: NodeNo(1), what: *what };
     let mut observed = cluster();
-    observed.steps = (2_000..).zip(steps).map(step).collect();
+    observed.notes = (2_000..).zip(steps).map(step).collect();
     observed
 }
 
 /// Adds notes of n1, one a millisecond from 20.001 s on.
 fn noting(mut observed: Evidence, notes: &[Noted]) -> Evidence {
     let note = |(at, what): (u64, &Noted)| Note { at_ns: at * MS, node: NodeNo(1), what: *what };
-    observed.protocol.notes = (20_001..).zip(notes).map(note).collect();
+    observed.notes.extend((20_001..).zip(notes).map(note));
     observed
 }
 
@@ -82,7 +83,7 @@ fn verdict(name: &str, observed: &Evidence) -> &'static str {
 
 #[test]
 fn a_repair_is_exempt_only_for_its_own_replica_and_link() {
-    let stale = || stepping(&[Did::FindBehind { key: KEY, home: NodeNo(2) }]);
+    let stale = || stepping(&[Noted::FoundBehind { key: KEY, home: NodeNo(2) }]);
     let judge = |observed| verdict("read-repair", &observed);
     assert_eq!(judge(keeping(stale(), 2)), PASSES);
     assert_eq!(judge(moving(stale(), 2, 15_000, 25_000)), "replica-moves");
@@ -94,7 +95,7 @@ fn a_repair_is_exempt_only_for_its_own_replica_and_link() {
     assert_eq!(judge(faulty(stale(), Effect::Down, 2, 11_000)), FAILS);
     assert_eq!(judge(noting(stale(), &[Noted::KeptWriteRefused(0)])), FAILS, "n1 refused it");
     let mut full = noting(stale(), &[Noted::KeptWriteRefused(0)]);
-    full.protocol.notes[0].node = NodeNo(2);
+    full.notes[0].node = NodeNo(2);
     assert_eq!(judge(full), "limit-reached");
     for (to, expected) in [(2, "link-fault"), (3, FAILS)] {
         let mut cut = stale();
@@ -117,7 +118,7 @@ fn a_node_recovers_from_a_disk_fault_only_while_it_runs() {
         (2, 0, 1_900, FAILS),
         (3, 2_000, 3_100, FAILS),
     ] {
-        let stale = stepping(&[Did::FindBehind { key: KEY, home: NodeNo(2) }]);
+        let stale = stepping(&[Noted::FoundBehind { key: KEY, home: NodeNo(2) }]);
         let mut run = faulty(stale, Effect::DiskTrouble, 2, 1_000);
         run.disturbances.push(during(from_ms, to_ms, Effect::Paused.on(node(paused))));
         assert_eq!(verdict("read-repair", &run), expected, "n{paused} {from_ms}..{to_ms}");
@@ -168,7 +169,7 @@ fn each_replica_gets_a_copy_or_a_hint() {
 fn a_copy_is_compared_with_each_datacenter_and_after_the_last_damage() {
     let verified = |datacenters: [u32; 3]| {
         let mut observed =
-            stepping(&[Did::Compare { key: KEY, with: NodeNo(2) }, Did::Verify(KEY)]);
+            stepping(&[Noted::KeyCompared { key: KEY, with: NodeNo(2) }, Noted::KeyVerified(KEY)]);
         let up = |subject| Belief {
             observer: NodeNo(1),
             subject,
@@ -201,10 +202,11 @@ fn hints_are_delivered_with_several_datacenters_too() {
         verdict("deliver-before-drop", &observed)
     };
     let (key, owner) = (KEY, NodeNo(2));
-    let (send, end) = (Did::SendHint { key, owner }, |how| Did::EndHint { key, owner, how });
+    let (send, end) =
+        (Noted::LocalHintSent { key, owner }, |how| Noted::LocalHintEnded { key, owner, how });
     assert_eq!(judge(stepping(&[send, end(HintChange::Delivered)])), FAILS);
     assert_eq!(judge(stepping(&[send, end(HintChange::Expired)])), FAILS);
-    assert_eq!(judge(stepping(&[send, Did::TakeHint(key), end(HintChange::Expired)])), PASSES);
+    assert_eq!(judge(stepping(&[send, Noted::HintTaken(key), end(HintChange::Expired)])), PASSES);
     let notes =
         [Noted::RemoteHintSent { key, owner: 7 }, Noted::RemoteHintDelivered { key, owner: 7 }];
     assert_eq!(judge(keeping(noting(cluster(), &notes), 3)), PASSES);
@@ -234,13 +236,13 @@ fn events_come_in_order() {
         ),
         (
             "sync-new-segment",
-            &[BatchBegun, DirectorySynced, SegmentRolled],
-            &[DirectorySynced, BatchBegun, SegmentRolled],
+            &[BatchBegun(1), DirectorySynced, SegmentRolled],
+            &[DirectorySynced, BatchBegun(1), SegmentRolled],
         ),
         (
             "sync-before-hand-over",
-            &[HandOverBegun(1), Noted::Fact(Fact::RingFile), HandedOver(1)],
-            &[Noted::Fact(Fact::RingFile), HandOverBegun(1), HandedOver(1)],
+            &[HandOverBegun { partition: 1, root: 0 }, Noted::Fact(Fact::RingFile), HandedOver(1)],
+            &[Noted::Fact(Fact::RingFile), HandOverBegun { partition: 1, root: 0 }, HandedOver(1)],
         ),
         (
             "writes-since-damage",
@@ -280,7 +282,7 @@ fn all_replicas_confirm_a_tombstone() {
         let mut notes = vec![Noted::TombstoneConfirmed { key: KEY, digest: 7 }; confirmed_by];
         notes.push(Noted::TombstoneCollected { key: KEY, digest: 7 });
         let mut observed = noting(cluster(), &notes);
-        for (note, node) in observed.protocol.notes.iter_mut().zip(NodeNo::first(confirmed_by)) {
+        for (note, node) in observed.notes.iter_mut().zip(NodeNo::first(confirmed_by)) {
             note.node = node;
         }
         observed
@@ -297,7 +299,7 @@ fn a_tombstone_outlasts_the_quiet_time() {
         let confirmed = Noted::TombstoneConfirmed { key: KEY, digest: 7 };
         let collected = Noted::TombstoneCollected { key: KEY, digest: 7 };
         let mut observed = noting(cluster(), &[confirmed, collected]);
-        observed.protocol.notes[1].at_ns = (20_001 + ms) * MS;
+        observed.notes[1].at_ns = (20_001 + ms) * MS;
         observed.protocol.quiet_ns = 11_000 * MS;
         verdict("quiet-before-collect", &observed)
     };
@@ -329,8 +331,7 @@ fn held(node: u32, from_ms: u64, to_ms: u64) -> Held {
 #[test]
 fn a_request_finds_a_holder_if_there_is_one() {
     let missed = |held_until_ms| {
-        let steps = stepping(&[Did::MissReplica { question: 5, at: 3 }; 4]);
-        let mut observed = noting(steps, &[Noted::Missed { question: 5, partition: 0 }]);
+        let mut observed = stepping(&[Noted::Missed { question: 5, partition: 0, at: 3 }; 4]);
         observed.rings.held.push(held(2, 0, held_until_ms));
         observed
     };
@@ -418,10 +419,10 @@ fn a_hint_keeps_its_age_only_if_a_restart_has_brought_it_back() {
 
 #[test]
 fn an_overdue_read_repairs_nothing() {
-    let stale = stepping(&[Did::FindBehind { key: KEY, home: NodeNo(2) }]);
+    let stale = stepping(&[Noted::FoundBehind { key: KEY, home: NodeNo(2) }]);
     let mut observed = noting(stale, &[Noted::ReadOverdue(0)]);
     assert_eq!(verdict("no-overdue-repair", &observed), PASSES, "that is another read");
-    observed.protocol.notes[0].at_ns = observed.steps[0].at_ns;
+    observed.notes[1].at_ns = observed.notes[0].at_ns;
     assert_eq!(verdict("no-overdue-repair", &observed), FAILS);
 }
 
@@ -447,7 +448,7 @@ fn a_replica_is_retired_only_if_the_ring_of_its_holder_lacks_it() {
 
 /// n1 stops from 1 s to 1.5 s. It has met the others at 100 ms, and they note no goodbye.
 fn unheard_stop(isolated_until_ms: u64) -> Evidence {
-    let mut observed = faulty(stepping(&[Did::Start]), Effect::Isolated, 1, isolated_until_ms);
+    let mut observed = faulty(stepping(&[Noted::Started]), Effect::Isolated, 1, isolated_until_ms);
     observed
         .disturbances
         .extend([1_000, 1_500].map(|ms| during(ms, 3_000, Effect::Down.on(node(1)))));

@@ -5,8 +5,8 @@ use super::notation::{MS, during, node, parse};
 use super::points;
 use crate::evidence::network::Incident;
 use crate::evidence::{
-    Belief, Did, Disturbance, Effect, Ending, Evidence, Health, HintChange, Kept, KeyIndex,
-    Membership, Process, Step, ValueId, Vote, Written,
+    Belief, Disturbance, Effect, Ending, Evidence, Health, HintChange, Kept, KeyIndex, Membership,
+    Note, Noted, Process, ValueId, Vote, Written,
 };
 use crate::machine::NodeNo;
 use crate::oracle::judge;
@@ -15,48 +15,52 @@ const NONE: [u8; 0] = [];
 const KEY: KeyIndex = KeyIndex(0);
 
 /// Steps, one a millisecond, from 1 s on.
-fn with(steps: &[(u32, Did)]) -> Evidence {
-    let step = |(at, (node, what)): (usize, &(u32, Did))| Step {
+fn with(steps: &[(u32, Noted)]) -> Evidence {
+    let step = |(at, (node, what)): (usize, &(u32, Noted))| Note {
         at_ns: (1_000 + at as u64) * MS,
         node: NodeNo(*node),
         what: *what,
     };
-    Evidence { steps: steps.iter().enumerate().map(step).collect(), ..parse("") }
+    Evidence { notes: steps.iter().enumerate().map(step).collect(), ..parse("") }
 }
 
-fn judged(steps: &[(u32, Did)]) -> Vec<u8> {
+fn judged(steps: &[(u32, Noted)]) -> Vec<u8> {
     points(&with(steps))
 }
 
 #[test]
 fn an_ack_comes_after_the_sync_of_its_batch() {
-    let ack = |batch| (1, Did::Ack { batch, is_handed_over: false });
-    let (begin, end) = ((1, Did::BeginBatch(7)), (1, Did::WriteBatch(7)));
-    let (start, sync) = ((1, Did::Start), (1, Did::Sync));
+    let ack = |batch| (1, Noted::Acked { batch, is_handed_over: false });
+    let (begin, end) = ((1, Noted::BatchBegun(7)), (1, Noted::BatchWritten(7)));
+    let (start, sync) = ((1, Noted::Started), (1, Noted::FileSynced));
     assert_eq!(judged(&[start, begin, sync, end, ack(7)]), NONE);
     assert_eq!(judged(&[start, ack(3), begin, sync, end]), NONE, "it was there before the start");
     assert_eq!(judged(&[start, sync, begin, ack(7), sync, end]), [11]);
     assert_eq!(judged(&[start, ack(7), begin, sync, end]), [11]);
-    assert_eq!(judged(&[start, begin, (2, Did::Sync), ack(7)]), [11], "another node synced");
+    assert_eq!(
+        judged(&[start, begin, (2, Noted::FileSynced), ack(7)]),
+        [11],
+        "another node synced"
+    );
 }
 
 #[test]
 fn under_an_interval_an_ack_waits_for_no_sync_but_the_log_hurries() {
     let with_gap = |gap: u64, busy: bool, handed_over| {
         let mut steps = vec![
-            (1, Did::BeginBatch(6)),
-            (1, Did::WriteBatch(6)),
-            (1, Did::Ack { batch: 7, is_handed_over: handed_over }),
-            (1, Did::BeginBatch(7)),
+            (1, Noted::BatchBegun(6)),
+            (1, Noted::BatchWritten(6)),
+            (1, Noted::Acked { batch: 7, is_handed_over: handed_over }),
+            (1, Noted::BatchBegun(7)),
         ];
         if busy {
             steps.swap(1, 2);
         }
         let mut evidence = with(&steps);
         evidence.rules.sync_always = false;
-        evidence.steps[3].at_ns += gap * MS;
+        evidence.notes[3].at_ns += gap * MS;
         if busy {
-            evidence.steps[2].at_ns += gap * MS;
+            evidence.notes[2].at_ns += gap * MS;
         }
         evidence
     };
@@ -71,20 +75,20 @@ fn under_an_interval_an_ack_waits_for_no_sync_but_the_log_hurries() {
 
 #[test]
 fn a_vote_is_synced_and_a_majority_decides() {
-    let (ask, sync) = ((1, Did::BeginVote), (1, Did::Sync));
-    let accept = |node| (node, Did::Vote { after: 4, vote: Vote::Accepted });
+    let (ask, sync) = ((1, Noted::VoteBegun), (1, Noted::FileSynced));
+    let accept = |node| (node, Noted::Voted { after: 4, vote: Vote::Accepted });
     assert_eq!(judged(&[ask, sync, accept(1)]), NONE);
     assert_eq!(judged(&[sync, ask, accept(1)]), [10]);
     let decided = |nodes: &[u32], voters| {
-        let votes = nodes.iter().flat_map(|node| [(*node, Did::Sync), accept(*node)]);
-        judged(&votes.chain([(1, Did::Decide { after: 4, voters })]).collect::<Vec<_>>())
+        let votes = nodes.iter().flat_map(|node| [(*node, Noted::FileSynced), accept(*node)]);
+        judged(&votes.chain([(1, Noted::Decided { after: 4, voters })]).collect::<Vec<_>>())
     };
     assert_eq!(decided(&[1, 2], 3), NONE);
     assert_eq!(decided(&[1, 2], 4), [10]);
     assert_eq!(decided(&[1, 1], 2), [10], "one node votes twice");
-    let lost = |node| (node, Did::Vote { after: 4, vote: Vote::Lost });
+    let lost = |node| (node, Noted::Voted { after: 4, vote: Vote::Lost });
     let beside_lost = |voters| {
-        judged(&[sync, accept(1), lost(2), lost(3), (1, Did::Decide { after: 4, voters })])
+        judged(&[sync, accept(1), lost(2), lost(3), (1, Noted::Decided { after: 4, voters })])
     };
     assert_eq!(beside_lost(2), NONE);
     assert_eq!(beside_lost(3), [10], "the lost voters may have been a majority");
@@ -93,10 +97,10 @@ fn a_vote_is_synced_and_a_majority_decides() {
 #[test]
 fn a_hint_ends_when_all_of_it_has_arrived() {
     let owner = NodeNo(2);
-    let send = (4, Did::SendHint { key: KEY, owner });
-    let grow = (4, Did::GrowHint { key: KEY, owner });
-    let end = |how| (4, Did::EndHint { key: KEY, owner, how });
-    let took = |node| (node, Did::TakeHint(KEY));
+    let send = (4, Noted::LocalHintSent { key: KEY, owner });
+    let grow = (4, Noted::LocalHintGrown { key: KEY, owner });
+    let end = |how| (4, Noted::LocalHintEnded { key: KEY, owner, how });
+    let took = |node| (node, Noted::HintTaken(KEY));
     let delivered = end(HintChange::Delivered);
     assert_eq!(judged(&[grow, send, took(2), delivered]), NONE);
     assert_eq!(judged(&[grow, send, grow, took(2), delivered]), [9]);
@@ -109,8 +113,8 @@ fn a_hint_ends_when_all_of_it_has_arrived() {
 #[test]
 fn a_copy_counts_when_it_was_compared_with_all_that_are_up() {
     let verified = |with: &[u32], up_ms: u64| {
-        let compare = |with: &u32| (1, Did::Compare { key: KEY, with: NodeNo(*with) });
-        let steps = [(1, Did::Start)].into_iter().chain(with.iter().map(compare));
+        let compare = |with: &u32| (1, Noted::KeyCompared { key: KEY, with: NodeNo(*with) });
+        let steps = [(1, Noted::Started)].into_iter().chain(with.iter().map(compare));
         let mut evidence = with_steps_until_verified(steps.collect());
         let up = |subject| Belief {
             observer: NodeNo(1),
@@ -125,29 +129,37 @@ fn a_copy_counts_when_it_was_compared_with_all_that_are_up() {
     assert_eq!(verified(&[2, 3], 1_500), NONE);
     assert_eq!(verified(&[2], 1_500), [6]);
     assert_eq!(verified(&[2], 9_001), NONE, "n3 comes back after the decision");
-    assert_eq!(judged(&[(1, Did::Start), (1, Did::DistrustFolder), (1, Did::RenewId)]), NONE);
-    assert_eq!(judged(&[(1, Did::DistrustFolder), (1, Did::Start), (1, Did::RenewId)]), [6]);
+    assert_eq!(
+        judged(&[(1, Noted::Started), (1, Noted::FolderDistrusted), (1, Noted::IdRenewed)]),
+        NONE
+    );
+    assert_eq!(
+        judged(&[(1, Noted::FolderDistrusted), (1, Noted::Started), (1, Noted::IdRenewed)]),
+        [6]
+    );
 }
 
 /// n1 starts at 1 s, does these steps, and decides at 9 s that its copy counts.
-fn with_steps_until_verified(mut steps: Vec<(u32, Did)>) -> Evidence {
-    steps.push((1, Did::Verify(KEY)));
+fn with_steps_until_verified(mut steps: Vec<(u32, Noted)>) -> Evidence {
+    steps.push((1, Noted::KeyVerified(KEY)));
     let mut evidence = with(&steps);
-    evidence.steps.last_mut().unwrap().at_ns = 9_000 * MS;
+    evidence.notes.last_mut().unwrap().at_ns = 9_000 * MS;
     evidence
 }
 
 #[test]
 fn a_replica_goes_to_a_node_with_an_equal_copy() {
-    let want = (2, Did::WantReplica { partition: 5, root: 77 });
-    let give = |root| (1, Did::GiveReplica { partition: 5, root });
+    let want = (2, Noted::ReplicaWanted { partition: 5, root: 77 });
+    let give = |root| (1, Noted::HandOverBegun { partition: 5, root });
     assert_eq!(judged(&[want, give(77)]), NONE);
     assert_eq!(judged(&[want, give(78)]), [10]);
 }
 
 #[test]
 fn requests_find_a_replica_that_has_not_moved() {
-    let asked = |nodes: [u64; 4]| with(&nodes.map(|at| (1, Did::MissReplica { question: 5, at })));
+    let asked = |nodes: [u64; 4]| {
+        with(&nodes.map(|at| (1, Noted::Missed { question: 5, partition: 0, at })))
+    };
     assert_eq!(points(&asked([3, 2, 3, 2])), NONE);
     assert_eq!(points(&asked([3, 3, 3, 3])), [7]);
     let mut cut = asked([3, 3, 3, 3]);
@@ -157,7 +169,7 @@ fn requests_find_a_replica_that_has_not_moved() {
 
 #[test]
 fn a_node_notices_its_pauses_and_what_it_has_just_heard() {
-    let judge = |steps: &[(u32, Did)]| {
+    let judge = |steps: &[(u32, Noted)]| {
         let mut evidence = with(steps);
         let process = |node| Process { node: NodeNo(node), start_ns: 0, end: None };
         evidence.membership = Some(Membership {
@@ -171,10 +183,10 @@ fn a_node_notices_its_pauses_and_what_it_has_just_heard() {
         evidence.disturbances = vec![during(400, 999, Effect::Paused.on(node(1)))];
         points(&evidence)
     };
-    let notice = (1, Did::NoticePause);
-    let down = |silent_ms| Did::TakeForDown { member: NodeNo(2), silent_ns: silent_ms * MS };
+    let notice = (1, Noted::PauseNoticed);
+    let down = |silent_ms| Noted::TakenForDown { member: NodeNo(2), silent_ns: silent_ms * MS };
     assert_eq!(judge(&[notice, (1, down(200))]), NONE);
-    assert_eq!(judge(&[(2, Did::NoticePause)]), [8]);
+    assert_eq!(judge(&[(2, Noted::PauseNoticed)]), [8]);
     assert_eq!(judge(&[notice, (1, down(150))]), [8]);
 }
 
@@ -182,7 +194,7 @@ fn a_node_notices_its_pauses_and_what_it_has_just_heard() {
 fn a_process_that_is_starting_need_not_notice_a_pause() {
     // Gossip must have run for two intervals when the pause begins.
     for (starting_ms, is_exempt) in [(200, true), (199, false)] {
-        let mut evidence = with(&[(2, Did::NoticePause)]);
+        let mut evidence = with(&[(2, Noted::PauseNoticed)]);
         evidence.membership = Some(Membership {
             processes: [1, 2].map(|n| Process { node: NodeNo(n), start_ns: 0, end: None }).into(),
             members: 2,
@@ -202,7 +214,7 @@ fn a_process_that_is_starting_need_not_notice_a_pause() {
 #[test]
 fn a_goodbye_is_heard() {
     let judge = |heard: bool, others: u32| {
-        let mut evidence = with(&[(1, Did::Start)]);
+        let mut evidence = with(&[(1, Noted::Started)]);
         let process = |number| Process { node: NodeNo(number), start_ns: 0, end: None };
         let mut processes: Vec<Process> = (1..=1 + others).map(process).collect();
         processes[0].end = Some((1_200 * MS, Ending::Exit));
@@ -240,7 +252,7 @@ fn a_goodbye_is_heard() {
 #[test]
 fn a_read_repairs_what_it_finds_behind() {
     let judge = |kept: Option<(u32, u64)>, faults: &[Disturbance]| {
-        let mut evidence = with(&[(1, Did::FindBehind { key: KEY, home: NodeNo(2) })]);
+        let mut evidence = with(&[(1, Noted::FoundBehind { key: KEY, home: NodeNo(2) })]);
         let copy = |(node, at_ms): (u32, u64)| Kept {
             key: KEY,
             node: NodeNo(node),
@@ -297,5 +309,5 @@ fn one_request_makes_one_write_that_a_fallback_keeps_in_time() {
 
 #[test]
 fn what_a_node_finds_wrong_itself_is_a_violation() {
-    assert_eq!(judged(&[(1, Did::FindWrong("old_value_sent"))]), [4]);
+    assert_eq!(judged(&[(1, Noted::FoundWrong("old_value_sent"))]), [4]);
 }

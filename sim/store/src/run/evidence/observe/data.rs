@@ -74,7 +74,7 @@ pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {
         });
     }
     // A stand-in for the store notes no steps.
-    if !observed.steps.is_empty() {
+    if !observed.notes.is_empty() {
         data.fallback_replies = Some(fallback_replies);
         data.corrections = Some(corrections);
         data.renewals = Some(renewals);

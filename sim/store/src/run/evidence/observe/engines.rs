@@ -10,7 +10,7 @@ use crate::plan::ClusterPlan;
 
 pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {
     // The simple store of tests does not tell what it writes.
-    if observed.steps.is_empty() {
+    if observed.notes.is_empty() {
         return;
     }
     let bits = plan.settings.partitions.ilog2();
