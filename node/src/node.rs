@@ -212,13 +212,14 @@ impl Node {
         invocation: Invocation,
     ) -> Result<Self, StartError> {
         let recorded_ring = founding::recorded_ring(&config).await?;
-        let policies = policies::Start::find(&config, &engine, recorded_ring.is_some()).await;
+        let record = recorded_ring.as_ref().map(|state| &state.record);
+        let policies = policies::Start::find(&config, &engine, record).await;
         let unreadable =
             |source| StartError::Storage { path: config.data.display().to_string(), source };
         let policies = policies.map_err(unreadable)?;
         let mut id_keeper = IdKeeper::load(&engine).await.map_err(unreadable)?;
         let rpc_listener = listen("rpc", &config.rpc).await?;
-        let known = recorded_ring.as_ref().map(|state| state.record.number);
+        let known = record.map(|record| record.number);
         let gossip = start_gossip(
             &config,
             &engine,
@@ -256,7 +257,7 @@ impl Node {
         let RingState { record, acceptor, holdings, .. } =
             founding::find_ring(&config, &engine, &gossip, &peers, recorded_ring).await?;
         id_keeper.save(gossip.stored_ids()).await;
-        let ring = Ring::new(record).with_catalog(founding::recorded_catalog(&config).await?);
+        let ring = Ring::new(record);
         unverify_foreign(&engine, &ring, &holdings).await?;
         load_watermarks(&config, &engine, &ring).await?;
         local.heed_warnings_above(0);

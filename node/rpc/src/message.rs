@@ -30,6 +30,7 @@ use starling_domain::object::Object;
 use starling_domain::refusal::Refusal;
 use starling_domain::register::command::Outcome;
 use starling_domain::ring::{NodeIndex, ReplicaId};
+use starling_domain::ring::{RingRecord, vote};
 use starling_domain::tombstones::message as tombstones;
 use starling_runtime::time::Instant;
 
@@ -150,9 +151,9 @@ pub enum Reply {
     /// To [`RaiseFloor`](floor::RaiseFloor).
     FloorRaised,
     /// To [`GetRing`](catalog::GetRing).
-    LatestRing(Box<catalog::LatestRing>),
+    LatestRing(Box<RingRecord>),
     /// To [`AskVote`](catalog::AskVote).
-    RingVote(Box<catalog::RingVote>),
+    RingVote(Box<vote::Answer>),
     /// To [`Survey`](catalog::Survey).
     Surveyed(Box<catalog::Surveyed>),
 }
@@ -371,7 +372,7 @@ impl Reply {
             }
             Self::Standings(standings) => put_in_block(out, |block| standings.encode(block)),
             Self::FloorRaised => put_in_block(out, |_| {}),
-            Self::LatestRing(ring) => put_in_block(out, |block| ring.encode(block)),
+            Self::LatestRing(ring) => put_in_block(out, |block| catalog::encode_ring(ring, block)),
             Self::RingVote(vote) => put_in_block(out, |block| vote.encode(block)),
             Self::Surveyed(surveyed) => put_in_block(out, |block| surveyed.encode(block)),
             Self::Found(FoundWrite { dot, object }) => {

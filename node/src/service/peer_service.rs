@@ -23,7 +23,7 @@ use crate::domain::key::Key;
 use crate::domain::object::Content;
 use crate::domain::refusal::Refusal;
 use crate::rpc::identity::{PeerInfo, Sighting};
-use crate::rpc::message::catalog::{LatestRing, RingVote};
+use crate::rpc::message::catalog::AskVote;
 use crate::rpc::message::floor::RaiseFloor;
 use crate::rpc::message::register::Voted;
 use crate::rpc::message::{
@@ -246,14 +246,13 @@ impl Handler for PeerService {
             Request::GetRing(_) => {
                 let view = self.ring.view();
                 let record = view.ring().record().clone();
-                let catalog = view.ring().catalog().clone();
-                Handled::Now(Ok(Reply::LatestRing(Box::new(LatestRing { record, catalog }))))
+                Handled::Now(Ok(Reply::LatestRing(Box::new(record))))
             }
-            Request::AskVote(request) => {
+            Request::AskVote(AskVote(question)) => {
                 let ring = self.ring.clone();
                 let from = from.peer().name.clone();
-                later(async move { ring.vote_for(&from, request).await }, |(answer, catalog)| {
-                    Reply::RingVote(Box::new(RingVote { answer, catalog }))
+                later(async move { ring.vote_for(&from, question).await }, |answer| {
+                    Reply::RingVote(Box::new(answer))
                 })
             }
             Request::Survey(request) => {

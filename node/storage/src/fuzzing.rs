@@ -71,13 +71,8 @@ pub fn identity(bytes: &[u8]) {
 /// Decodes the fields of a ring file, in each version.
 pub fn ring_file(bytes: &[u8]) {
     for version in 2..=3 {
-        let Ok((state, catalog)) = RingState::decode(bytes, version) else { continue };
-        let mut again = state.encode();
-        if version == 3 {
-            catalog.encode(&mut again);
-            state.acceptor.catalog().encode(&mut again);
-        }
-        assert_eq!(RingState::decode(&again, version), Ok((state, catalog)));
+        let Ok(state) = RingState::decode(bytes, version) else { continue };
+        assert_eq!(RingState::decode(&state.encode(version), version), Ok(state));
     }
 }
 

@@ -5,7 +5,7 @@
 //! never answers for a replica that it gave away.
 //!
 //! Version 3 ends with the [catalogs](starling_domain::catalog) of the ring and of the vote.
-//! Without any, version 2 is written, which earlier releases read.
+//! Without any, version 2 is written.
 
 use std::io;
 use std::path::Path;
@@ -53,72 +53,62 @@ pub struct RingState {
 /// # Errors
 /// [`OpenError::Damaged`], [`OpenError::Version`], [`OpenError::Disk`].
 pub async fn load(folder: &Path) -> Result<Option<RingState>, OpenError> {
-    let Some((state, _)) = load_all(folder).await? else { return Ok(None) };
-    witness::holdings_stored(&state.holdings);
-    Ok(Some(state))
-}
-
-/// Reads the catalog of the folder's ring. It is empty if there is none.
-pub async fn load_catalog(folder: &Path) -> Result<Catalog, OpenError> {
-    Ok(load_all(folder).await?.map(|(_, catalog)| catalog).unwrap_or_default())
-}
-
-/// Decodes the ring from the contents of the file. Returns `None` if they are not valid.
-pub fn parse_record(bytes: &[u8]) -> Option<RingRecord> {
-    let (version, fields) = KIND.parse(Path::new(FILE), bytes).ok()?;
-    let (state, _) = RingState::decode(&fields, version).ok()?;
-    Some(state.record)
-}
-
-async fn load_all(folder: &Path) -> Result<Option<(RingState, Catalog)>, OpenError> {
     let path = folder.join(FILE);
     let Some((version, fields)) = KIND.read(&path).await? else { return Ok(None) };
     if version < PLAIN.version {
         return Err(OpenError::damaged(&path, 0, "an earlier release wrote it"));
     }
     let invalid = |_| OpenError::damaged(&path, 0, "its fields are not valid");
-    RingState::decode(&fields, version).map(Some).map_err(invalid)
+    let state = RingState::decode(&fields, version).map_err(invalid)?;
+    witness::holdings_stored(&state.holdings);
+    Ok(Some(state))
 }
 
-/// Writes `state` and the `catalog` of its ring to the folder, durably.
+/// Decodes the ring from the contents of the file. Returns `None` if they are not valid.
+pub fn parse_record(bytes: &[u8]) -> Option<RingRecord> {
+    let (version, fields) = KIND.parse(Path::new(FILE), bytes).ok()?;
+    let state = RingState::decode(&fields, version).ok()?;
+    Some(state.record)
+}
+
+/// Writes `state` to the folder, durably.
 ///
 /// # Errors
 /// The error of the disk. Then the earlier state stays.
-pub async fn save(folder: &Path, state: &RingState, catalog: &Catalog) -> io::Result<()> {
-    let (mut fields, catalogs) = (state.encode(), [catalog, state.acceptor.catalog()]);
-    if catalogs.iter().any(|catalog| catalog.is_recorded()) {
-        catalogs.iter().for_each(|catalog| catalog.encode(&mut fields));
-        KIND.replace(folder, (TEMP, FILE), &fields).await?;
-    } else {
-        PLAIN.replace(folder, (TEMP, FILE), &fields).await?;
-    }
+pub async fn save(folder: &Path, state: &RingState) -> io::Result<()> {
+    let mut records = state.acceptor.accepted().into_iter().chain([&state.record]);
+    let kind = if records.any(|record| record.catalog.is_recorded()) { &KIND } else { &PLAIN };
+    kind.replace(folder, (TEMP, FILE), &state.encode(kind.version)).await?;
     witness::holdings_stored(&state.holdings);
     Ok(())
 }
 
 impl RingState {
-    pub(super) fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self, version: u32) -> Vec<u8> {
         let mut out = Vec::new();
         out.put_varint(self.folder.0);
         out.put_block(&self.record.to_bytes());
         self.acceptor.encode(&mut out);
         self.holdings.iter().for_each(|holding| holding.encode(&mut out));
+        if version != PLAIN.version {
+            self.record.catalog.encode(&mut out);
+            self.acceptor.encode_catalog(&mut out);
+        }
         out
     }
 
-    pub(super) fn decode(fields: &[u8], version: u32) -> Result<(Self, Catalog), DecodeError> {
+    pub(super) fn decode(fields: &[u8], version: u32) -> Result<Self, DecodeError> {
         let mut from = Decoder::new(fields);
         let folder = NodeId(from.varint("folder")?);
-        let record = RingRecord::from_bytes(from.block("record")?)?;
-        let acceptor = Acceptor::decode(&mut from)?;
+        let mut record = RingRecord::from_bytes(from.block("record")?)?;
+        let mut acceptor = Acceptor::decode(&mut from)?;
         let holdings = (0..record.partitions).map(|_| Holding::decode(&mut from));
         let holdings = holdings.collect::<Result<_, _>>()?;
-        let mut next_catalog = || match version == PLAIN.version {
-            true => Ok(Catalog::default()),
-            false => Catalog::decode(&mut from),
-        };
-        let (catalog, acceptor) = (next_catalog()?, acceptor.with_catalog(next_catalog()?));
+        if version != PLAIN.version {
+            record.catalog = Catalog::decode(&mut from)?;
+            acceptor.decode_catalog(&mut from)?;
+        }
         from.finish()?;
-        Ok((Self { folder, record, acceptor, holdings }, catalog))
+        Ok(Self { folder, record, acceptor, holdings })
     }
 }

@@ -178,7 +178,6 @@ struct Part {
 pub struct Ring {
     record: RingRecord,
     /// The bucket policies that were decided with the record.
-    catalog: Catalog,
     /// Indexes of the members, sorted by name.
     by_name: Vec<NodeIndex>,
     /// For each partition, one after the other: the preference lists of all datacenters.
@@ -272,25 +271,19 @@ impl Ring {
             }
         }
         let digest = record.digest();
-        let (owners, catalog) = (owners.len(), Catalog::default());
-        Self { by_name, lists, homes, parts, owners, held, fair, digest, record, catalog }
-    }
-
-    /// Sets the catalog that was decided with the record.
-    #[must_use]
-    pub fn with_catalog(self, catalog: Catalog) -> Self {
-        Self { catalog, ..self }
+        let owners = owners.len();
+        Self { by_name, lists, homes, parts, owners, held, fair, digest, record }
     }
 
     /// The bucket policies that were decided with the record.
     pub fn catalog(&self) -> &Catalog {
-        &self.catalog
+        &self.record.catalog
     }
 
     /// The number that each request tells: the [fence](RingRecord::fence) of the record, or the
     /// last change of the catalog if that is later.
     pub fn request_fence(&self) -> u32 {
-        self.record.fence().max(self.catalog.changed())
+        self.record.fence().max(self.record.catalog.changed())
     }
 
     /// What nodes agreed on.

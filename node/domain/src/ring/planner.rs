@@ -23,6 +23,7 @@ use std::collections::BTreeSet;
 use super::places::{Group, drop_slots, groups, owners, place, replace_gone};
 use super::record::{DatacenterId, Removal, Replica, Resize, RingNumber, TABLES_MAX, Table, Voter};
 use super::{Member, NodeIndex, REPLICAS_MAX, ReplicaId, RingError, RingRecord, VNODES_MAX, check};
+use crate::catalog::Catalog;
 use crate::quorum::{Level, Slots};
 use crate::ring::PartitionId;
 use starling_runtime::mutant;
@@ -208,6 +209,7 @@ pub(super) fn found(
         resized: 0,
         removed: Vec::new(),
         tables: Vec::new(),
+        catalog: Catalog::default(),
         members,
     };
     let mut table = vec![NodeIndex(0); partitions as usize * record.replicas.len()];

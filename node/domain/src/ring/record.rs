@@ -33,6 +33,7 @@ use std::fmt;
 use super::{
     MEMBERS_MAX, Member, NodeIndex, PARTITIONS_MAX, PartitionId, REPLICAS_MAX, VNODES_MAX,
 };
+use crate::catalog::Catalog;
 use crate::causality::NodeId;
 use crate::codec::{DecodeError, Decoder, Encode};
 use crate::key::murmur3;
@@ -169,6 +170,9 @@ pub struct RingRecord {
     /// Where each replica should be, then where it may still be, newest first. One table: the ring
     /// is closed.
     pub tables: Vec<Table>,
+    /// The bucket policies. Files and messages have them behind their other fields, so they are no
+    /// part of [`to_bytes`](Self::to_bytes).
+    pub catalog: Catalog,
 }
 
 impl RingRecord {
@@ -232,12 +236,12 @@ impl RingRecord {
         (0..).zip(stores).filter(|(_, stores)| *stores).map(|(node, _)| NodeIndex(node)).collect()
     }
 
-    /// Hash of the whole record.
+    /// Hash of the record without its catalog.
     pub fn digest(&self) -> u64 {
         murmur3(&self.to_bytes()).0
     }
 
-    /// The encoding.
+    /// The encoding, without the catalog.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(64 + self.tables.len() * self.tables[0].len() * 2);
         out.push(FORMAT);
@@ -283,7 +287,7 @@ impl RingRecord {
         out
     }
 
-    /// Reads a record that [`to_bytes`](Self::to_bytes) wrote.
+    /// Reads a record that [`to_bytes`](Self::to_bytes) wrote. Its catalog is empty.
     ///
     /// # Errors
     /// [`DecodeError`]: the bytes are damaged, or from a later release.
@@ -386,6 +390,7 @@ impl RingRecord {
             resized,
             removed,
             tables,
+            catalog: Catalog::default(),
         })
     }
 }

@@ -77,6 +77,7 @@ pub struct Question {
 
 /// Answer of a voter.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[expect(clippy::large_enum_variant, reason = "a ballot has only a few answers")]
 pub enum Answer {
     /// It takes part in no proposal with a lower ballot any more. Holds what it accepted before.
     Promised(Option<(Ballot, RingRecord)>),
@@ -107,8 +108,6 @@ impl Answer {
 pub struct Acceptor {
     promised: Ballot,
     accepted: Option<(Ballot, RingRecord)>,
-    /// The catalog of the accepted record.
-    catalog: Catalog,
 }
 
 impl Acceptor {
@@ -121,12 +120,11 @@ impl Acceptor {
             && !mutant("missed-vote-is-no-evidence")
     }
 
-    /// Answers `question`, whose record has `catalog`. The caller must sync this state before it
-    /// sends the answer. `present` is the ring that this node has, `me` the node and its folder.
+    /// Answers `question`. The caller must sync this state before it sends the answer. `present`
+    /// is the ring that this node has, `me` the node and its folder.
     pub fn answer(
         &mut self,
         question: Question,
-        catalog: Catalog,
         present: &RingRecord,
         me: (Option<NodeIndex>, NodeId),
     ) -> Answer {
@@ -148,7 +146,7 @@ impl Acceptor {
         match record {
             None => Answer::Promised(self.accepted.clone()),
             Some(record) => {
-                (self.accepted, self.catalog) = (Some((ballot, record)), catalog);
+                self.accepted = Some((ballot, record));
                 Answer::Accepted
             }
         }
@@ -159,15 +157,17 @@ impl Acceptor {
         self.accepted.as_ref().map(|(_, record)| record)
     }
 
-    /// The catalog of that record.
-    pub fn catalog(&self) -> &Catalog {
-        &self.catalog
+    /// Appends the catalog of that record, which [`encode`](Self::encode) leaves out.
+    pub fn encode_catalog(&self, out: &mut Vec<u8>) {
+        encode_catalog(self.accepted(), out);
     }
 
-    /// Sets that catalog, which is stored apart.
-    #[must_use]
-    pub fn with_catalog(self, catalog: Catalog) -> Self {
-        Self { catalog, ..self }
+    /// Reads what [`encode_catalog`](Self::encode_catalog) wrote into the accepted record.
+    ///
+    /// # Errors
+    /// [`DecodeError`].
+    pub fn decode_catalog(&mut self, from: &mut Decoder<'_>) -> Result<(), DecodeError> {
+        decode_catalog(self.accepted.as_mut().map(|(_, record)| record), from)
     }
 
     /// Appends the encoding.
@@ -182,7 +182,7 @@ impl Acceptor {
     /// [`DecodeError`].
     pub fn decode(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         let (promised, accepted) = (decode_ballot(from)?, decode_accepted(from)?);
-        Ok(Self { promised, accepted, catalog: Catalog::default() })
+        Ok(Self { promised, accepted })
     }
 }
 
@@ -204,15 +204,12 @@ pub struct Election {
     accepts: usize,
     /// The record that must be proposed: the one accepted with the highest ballot.
     found: Option<(Ballot, RingRecord)>,
-    /// The catalog of that record.
-    catalog: Catalog,
 }
 
 impl Election {
     /// Begins a ballot among so many `voters`.
     pub fn new(voters: usize) -> Self {
-        let catalog = Catalog::default();
-        Self { voters, needs_all: false, lost: 0, promises: 0, accepts: 0, found: None, catalog }
+        Self { voters, needs_all: false, lost: 0, promises: 0, accepts: 0, found: None }
     }
 
     /// Begins a ballot that needs all `voters`: they are what is left of more.
@@ -220,13 +217,13 @@ impl Election {
         Self { needs_all: true, ..Self::new(voters) }
     }
 
-    /// Counts a promise of a voter whose accepted record has `catalog`.
-    pub fn promised(&mut self, accepted: Option<(Ballot, RingRecord)>, catalog: Catalog) {
+    /// Counts a promise, with what its voter has `accepted` before.
+    pub fn promised(&mut self, accepted: Option<(Ballot, RingRecord)>) {
         self.promises += 1;
         if let Some((ballot, record)) = accepted
             && self.found.as_ref().is_none_or(|(found, _)| *found < ballot)
         {
-            (self.found, self.catalog) = (Some((ballot, record)), catalog);
+            self.found = Some((ballot, record));
         }
     }
 
@@ -245,11 +242,6 @@ impl Election {
     pub fn proposal(&self, own: &RingRecord) -> Option<RingRecord> {
         let found = self.found.as_ref().map(|(_, record)| record);
         (self.promises >= self.needed()).then(|| found.unwrap_or(own).clone())
-    }
-
-    /// The catalog that goes with the [`proposal`](Self::proposal).
-    pub fn proposed_catalog(&self, own: &Catalog) -> Catalog {
-        if self.found.is_some() { &self.catalog } else { own }.clone()
     }
 
     /// Counts a voter that has accepted. True once the record is decided.
@@ -298,12 +290,32 @@ fn decode_accepted(from: &mut Decoder<'_>) -> Result<Option<(Ballot, RingRecord)
     }
 }
 
+/// Appends the catalog of `record`, or an empty one in its place.
+fn encode_catalog(record: Option<&RingRecord>, out: &mut Vec<u8>) {
+    match record {
+        Some(record) => record.catalog.encode(out),
+        None => Catalog::default().encode(out),
+    }
+}
+
+fn decode_catalog(
+    record: Option<&mut RingRecord>,
+    from: &mut Decoder<'_>,
+) -> Result<(), DecodeError> {
+    let catalog = Catalog::decode(from)?;
+    if let Some(record) = record {
+        record.catalog = catalog;
+    }
+    Ok(())
+}
+
 impl Question {
     /// Appends the encoding.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.put_varint(self.after.word());
         encode_ballot(self.ballot, out);
         out.put_block(&self.record.as_ref().map(RingRecord::to_bytes).unwrap_or_default());
+        encode_catalog(self.record.as_ref(), out);
     }
 
     /// Reads what [`encode`](Self::encode) wrote.
@@ -314,7 +326,9 @@ impl Question {
         let after = RingNumber::of_word(from.varint("number")?);
         let ballot = decode_ballot(from)?;
         let record = from.block("record")?;
-        let record = (!record.is_empty()).then(|| RingRecord::from_bytes(record)).transpose()?;
+        let mut record =
+            (!record.is_empty()).then(|| RingRecord::from_bytes(record)).transpose()?;
+        decode_catalog(record.as_mut(), from)?;
         Ok(Self { after, ballot, record })
     }
 }
@@ -338,6 +352,9 @@ impl Answer {
             }
             Self::NoVoter => out.push(4),
         }
+        let accepted =
+            if let Self::Promised(Some((_, record))) = self { Some(record) } else { None };
+        encode_catalog(accepted, out);
     }
 
     /// Reads what [`encode`](Self::encode) wrote.
@@ -345,14 +362,18 @@ impl Answer {
     /// # Errors
     /// [`DecodeError`].
     pub fn decode(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok(match from.u8("answer of a voter")? {
+        let mut answer = match from.u8("answer of a voter")? {
             0 => Self::Promised(decode_accepted(from)?),
             1 => Self::Accepted,
             2 => Self::Refused(decode_ballot(from)?),
             3 => Self::OtherRing(RingNumber::of_word(from.varint("number")?)),
             4 => Self::NoVoter,
             _ => return Err(DecodeError::Invalid("answer of a voter")),
-        })
+        };
+        let accepted =
+            if let Self::Promised(Some((_, record))) = &mut answer { Some(record) } else { None };
+        decode_catalog(accepted, from)?;
+        Ok(answer)
     }
 }
 
@@ -410,15 +431,14 @@ mod tests {
                 match wire.swap_remove(pick % wire.len()) {
                     Message::Question { proposal, voter, question } => {
                         let me = (Some(NodeIndex(voter as u16)), folders[voter]);
-                        let answer =
-                            acceptors[voter].answer(question, Catalog::default(), &present, me);
+                        let answer = acceptors[voter].answer(question, &present, me);
                         wire.push(Message::Answer { proposal, answer });
                     }
                     Message::Answer { proposal: at, answer } => {
                         let proposal = &mut proposals[at];
                         match answer {
                             Answer::Promised(accepted) if proposal.sent.is_none() => {
-                                proposal.election.promised(accepted, Catalog::default());
+                                proposal.election.promised(accepted);
                                 proposal.sent = proposal.election.proposal(&proposal.own);
                                 if let Some(record) = &proposal.sent {
                                     let (after, ballot) = (present.number, proposal.ballot);
@@ -526,7 +546,7 @@ mod tests {
         let mut ask = |begins_anew| {
             let ballot = Ballot::new(1, 7, begins_anew);
             let question = Question { after: present.number, ballot, record: None };
-            acceptor.answer(question, Catalog::default(), &present, (Some(NodeIndex(0)), NodeId(2)))
+            acceptor.answer(question, &present, (Some(NodeIndex(0)), NodeId(2)))
         };
         assert_eq!(ask(false), Answer::NoVoter);
         assert_eq!(ask(true), Answer::Promised(None));

@@ -23,6 +23,7 @@ use starling_domain::key::Key;
 use starling_domain::listing::bucket::{BucketListing, BucketPage};
 use starling_domain::listing::{Listing, Page};
 use starling_domain::object::Object;
+use starling_domain::ring::vote::Question;
 use starling_domain::ring::{ReplicaId, RingNumber};
 use starling_domain::tombstones::message as tombstones;
 use starling_runtime::mutant;
@@ -575,7 +576,7 @@ impl Request {
             tag::GET_STANDING => Self::GetStanding(GetStanding::decode(from)?),
             tag::RAISE_FLOOR => Self::RaiseFloor(RaiseFloor::decode(from)?),
             tag::GET_RING => Self::GetRing(GetRing),
-            tag::ASK_VOTE => Self::AskVote(AskVote::decode(from)?),
+            tag::ASK_VOTE => Self::AskVote(AskVote(Question::decode(from)?)),
             tag::SURVEY => Self::Survey(Survey::decode(from)?),
             _ => return Err(DecodeError::Invalid("request tag")),
         })

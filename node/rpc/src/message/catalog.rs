@@ -13,12 +13,7 @@ pub struct GetRing;
 
 /// Asks a voter for its vote on a ring and its catalog. A lost one costs a ballot.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AskVote {
-    /// The question about the ring.
-    pub question: Question,
-    /// The catalog of the record that is to be accepted.
-    pub catalog: Catalog,
-}
+pub struct AskVote(pub Question);
 
 /// Has a node take a ring, and asks what it holds. A lost one fails a creation.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,68 +37,35 @@ pub struct Surveyed {
     pub base: Catalog,
 }
 
-/// The response to a [`GetRing`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LatestRing {
-    /// The ring.
-    pub record: RingRecord,
-    /// Its catalog.
-    pub catalog: Catalog,
-}
-
-/// The response to an [`AskVote`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RingVote {
-    /// The vote.
-    pub answer: Answer,
-    /// The catalog of the record in it.
-    pub catalog: Catalog,
-}
-
-impl LatestRing {
-    pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        out.put_block(&self.record.to_bytes());
-        self.catalog.encode(out);
-    }
+/// Appends the response to a [`GetRing`].
+pub(super) fn encode_ring(record: &RingRecord, out: &mut Vec<u8>) {
+    out.put_block(&record.to_bytes());
+    record.catalog.encode(out);
 }
 
 impl Call for GetRing {
-    type Reply = LatestRing;
+    type Reply = RingRecord;
 
     fn encode(&self, out: &mut Vec<u8>) {
         out.push(tag::GET_RING);
     }
 
-    fn decode_block(from: &mut Decoder<'_>) -> Result<LatestRing, DecodeError> {
+    fn decode_block(from: &mut Decoder<'_>) -> Result<RingRecord, DecodeError> {
         let record = RingRecord::from_bytes(from.block("record")?)?;
-        Ok(LatestRing { record, catalog: Catalog::decode(from)? })
-    }
-}
-
-impl AskVote {
-    pub(super) fn decode(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        Ok(Self { question: Question::decode(from)?, catalog: Catalog::decode(from)? })
-    }
-}
-
-impl RingVote {
-    pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        self.answer.encode(out);
-        self.catalog.encode(out);
+        Ok(RingRecord { catalog: Catalog::decode(from)?, ..record })
     }
 }
 
 impl Call for AskVote {
-    type Reply = RingVote;
+    type Reply = Answer;
 
     fn encode(&self, out: &mut Vec<u8>) {
         out.push(tag::ASK_VOTE);
-        self.question.encode(out);
-        self.catalog.encode(out);
+        self.0.encode(out);
     }
 
-    fn decode_block(from: &mut Decoder<'_>) -> Result<RingVote, DecodeError> {
-        Ok(RingVote { answer: Answer::decode(from)?, catalog: Catalog::decode(from)? })
+    fn decode_block(from: &mut Decoder<'_>) -> Result<Answer, DecodeError> {
+        Answer::decode(from)
     }
 }
 
@@ -147,6 +109,7 @@ impl Call for Survey {
 mod tests {
     use starling_domain::catalog::BucketPolicy;
     use starling_domain::ring::vote::Ballot;
+    use starling_domain::ring::{Member, Ring};
 
     use super::super::tests::{arrived, replied};
     use super::super::{Reply, Request};
@@ -159,12 +122,23 @@ mod tests {
             let survey = Survey { ring, bucket };
             assert_eq!(arrived(&survey), Request::Survey(survey));
         }
-        let question = Question { after: ring, ballot: Ballot::new(1, 7, false), record: None };
-        let vote = AskVote { question, catalog: base.clone() };
-        assert_eq!(arrived(&vote), Request::AskVote(vote));
-
-        let voted = RingVote { answer: Answer::Accepted, catalog: base.clone() };
-        assert_eq!(replied::<AskVote>(Reply::RingVote(voted.clone().into())), Some(voted));
+        let member = Member {
+            name: "a".to_owned(),
+            zone: String::new(),
+            datacenter: String::new(),
+            vnodes: 1,
+        };
+        let plain = Ring::build(&[member], 2, 1).unwrap().record().clone();
+        let record = RingRecord { catalog: base.clone(), ..plain };
+        let ballot = Ballot::new(1, 7, false);
+        for record in [None, Some(record.clone())] {
+            let vote = AskVote(Question { after: ring, ballot, record });
+            assert_eq!(arrived(&vote), Request::AskVote(vote));
+        }
+        for answer in [Answer::Accepted, Answer::Promised(Some((ballot, record.clone())))] {
+            assert_eq!(replied::<AskVote>(Reply::RingVote(answer.clone().into())), Some(answer));
+        }
+        assert_eq!(replied::<GetRing>(Reply::LatestRing(record.clone().into())), Some(record));
         let surveyed = Surveyed { ring, has_keys: true, lacks_votes: false, base };
         assert_eq!(replied::<Survey>(Reply::Surveyed(surveyed.clone().into())), Some(surveyed));
     }

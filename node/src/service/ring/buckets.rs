@@ -253,8 +253,9 @@ impl RingKeeper {
         if self.view().ring().number() != view.ring().number() {
             return Err(CreateError::Busy);
         }
-        let record = RingRecord { number, ..view.ring().record().clone() };
-        match self.decide_with(record, Some(next(number.number)), true).await {
+        let record =
+            RingRecord { number, catalog: next(number.number), ..view.ring().record().clone() };
+        match self.decide(record, true).await {
             Ok((_, true)) => Ok(()),
             Ok((_, false)) | Err(CommitError::Outdated(_)) => Err(CreateError::Busy),
             // All responded, so other proposers were in the way.

@@ -248,27 +248,15 @@ impl RingKeeper {
     ///
     /// `may_begin_anew`: the change may [begin anew](crate::domain::ring::vote) where most voters
     /// have lost their promises.
-    async fn decide(
-        &self,
-        record: RingRecord,
-        may_begin_anew: bool,
-    ) -> Result<(RingRecord, bool), CommitError> {
-        self.decide_with(record, None, may_begin_anew).await
-    }
-
-    /// [`decide`](Self::decide) with another `catalog`; `None`: the present one stays.
-    pub(super) async fn decide_with(
+    pub(super) async fn decide(
         &self,
         mut record: RingRecord,
-        catalog: Option<Catalog>,
         may_begin_anew: bool,
     ) -> Result<(RingRecord, bool), CommitError> {
         let view = self.view();
-        let kept = || match mutant("ring-change-drops-the-catalog") {
-            true => Catalog::default(),
-            false => view.ring().catalog().clone(),
-        };
-        let catalog = catalog.unwrap_or_else(kept);
+        if record.catalog == *view.ring().catalog() && mutant("ring-change-drops-the-catalog") {
+            record.catalog = Catalog::default();
+        }
         let after = view.ring().number();
         if record.number.number != after.number + 1 {
             return Err(CommitError::Outdated(after));
@@ -291,13 +279,13 @@ impl RingKeeper {
             let ballot = Ballot::new(round + 1, dice.next_u64(), begins_anew);
             round = ballot.round;
             let question = Question { after, ballot, record: None };
-            let answers = self.ask(&voters, question, Catalog::default()).await;
+            let answers = self.ask(&voters, question).await;
             reached = answers.len();
             missing =
                 missing_of(&voters, &answers).map(|node| view.name(node).to_owned()).collect();
-            for (_, answer, accepted_catalog) in answers {
+            for (_, answer) in answers {
                 match answer {
-                    Answer::Promised(accepted) => election.promised(accepted, accepted_catalog),
+                    Answer::Promised(accepted) => election.promised(accepted),
                     Answer::Refused(promised) => round = round.max(promised.round),
                     Answer::OtherRing(number) if number > after => {
                         return Err(CommitError::Outdated(number));
@@ -328,8 +316,7 @@ impl RingKeeper {
             if let Some(proposal) = election.proposal(&record) {
                 let question = Question { after, ballot, record: Some(proposal.clone()) };
                 let mut is_decided = false;
-                let proposed = election.proposed_catalog(&catalog);
-                for (_, answer, _) in self.ask(&voters, question, proposed.clone()).await {
+                for (_, answer) in self.ask(&voters, question).await {
                     match answer {
                         Answer::Accepted => is_decided |= election.accepted(),
                         Answer::Refused(promised) => round = round.max(promised.round),
@@ -339,8 +326,8 @@ impl RingKeeper {
                 if is_decided {
                     event::RingDecided { ring: proposal.number, round: u64::from(round) }.note();
                     event::VotesCounted { after, voters: voters.len() }.note();
-                    let is_own = proposal == record && proposed == catalog;
-                    self.adopt_with(proposal.clone(), proposed).await?;
+                    let is_own = proposal == record;
+                    self.adopt(proposal.clone()).await?;
                     return Ok((proposal, is_own));
                 }
             } else if reached < election.needed() && missing.len() > voters.len() / 2 {
@@ -354,27 +341,19 @@ impl RingKeeper {
         Err(CommitError::NoMajority { needed, reached, missing })
     }
 
-    /// Asks all voters. Those that do not answer are missing in the result. Each answer comes with
-    /// the catalog of the record in it.
-    async fn ask(
-        &self,
-        voters: &[Voter],
-        question: Question,
-        catalog: Catalog,
-    ) -> Vec<(NodeIndex, Answer, Catalog)> {
-        let view = self.view();
-        let (view, request) = (&view, &AskVote { question, catalog });
+    /// Asks all voters. Those that do not answer are missing in the result.
+    async fn ask(&self, voters: &[Voter], question: Question) -> Vec<(NodeIndex, Answer)> {
+        let view = &self.view();
+        let request = &AskVote(question);
         let ask = |node| async move {
             if view.peer(node).is_none() {
-                return self.vote(request.clone()).await.ok();
+                return self.vote(request.0.clone()).await.ok();
             }
-            let vote = calls::call_member(view, node, 0, ANSWER_WITHIN, request).await.ok()?;
-            Some((vote.answer, vote.catalog))
+            calls::call_member(view, node, 0, ANSWER_WITHIN, request).await.ok()
         };
         let answers = calls::all(voters.iter().map(|voter| ask(voter.node)).collect()).await;
-        let named = voters.iter().zip(answers).filter_map(|(voter, answer)| {
-            answer.map(|(answer, catalog)| (voter.node, answer, catalog))
-        });
+        let named =
+            voters.iter().zip(answers).filter_map(|(voter, answer)| Some((voter.node, answer?)));
         let mut answers: Vec<_> = named.collect();
         answers.sort_by_key(|(node, ..)| *node);
         answers
@@ -383,7 +362,7 @@ impl RingKeeper {
     /// Ends votes whose proposer went away, and closes the ring when all replicas have moved. The
     /// first live voter closes it for all. Never returns.
     pub(super) async fn close_rings(self: Arc<Self>) {
-        let mut undecided: Option<((RingRecord, Catalog), Instant)> = None;
+        let mut undecided: Option<(RingRecord, Instant)> = None;
         loop {
             time::sleep(CLOSE_EVERY).await;
             self.make_room_for_leaving().await;
@@ -393,11 +372,11 @@ impl RingKeeper {
                 (Some(now), _) => Some((now, time::now())),
                 (None, _) => None,
             };
-            if let Some(((record, catalog), since)) = &undecided
+            if let Some((record, since)) = &undecided
                 && time::now().since(*since) >= UNDECIDED_MAX
             {
                 let anew = self.may_begin_anew();
-                let ended = self.decide_with(record.clone(), Some(catalog.clone()), anew).await;
+                let ended = self.decide(record.clone(), anew).await;
                 tracing::debug!(is_decided = ended.is_ok(), "ended the vote of another node");
                 continue;
             }
@@ -563,7 +542,7 @@ fn member(info: &MemberInfo) -> Member {
 
 fn missing_of<'a>(
     voters: &'a [Voter],
-    answers: &'a [(NodeIndex, Answer, Catalog)],
+    answers: &'a [(NodeIndex, Answer)],
 ) -> impl Iterator<Item = NodeIndex> + 'a {
     let has_answered = |node: &NodeIndex| answers.iter().any(|(from, ..)| from == node);
     voters.iter().map(|voter| voter.node).filter(move |node| !has_answered(node))

@@ -11,11 +11,10 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::{ANSWER_WITHIN, RingKeeper};
-use crate::domain::catalog::Catalog;
 use crate::domain::event;
 use crate::domain::ring::RingRecord;
 use crate::rpc::message::RequestHead;
-use crate::rpc::message::catalog::{GetRing, LatestRing};
+use crate::rpc::message::catalog::GetRing;
 use crate::rpc::{CallError, Peer};
 use crate::runtime::time;
 use crate::service::cluster::calls::{self, Distance};
@@ -72,15 +71,12 @@ impl RingKeeper {
     }
 
     async fn get_ring(&self, from: &str) -> Result<(), String> {
-        let Some((record, catalog)) = self.ring_of(from).await? else { return Ok(()) };
-        self.adopt_with(record, catalog).await.map_err(|error| error.to_string())
+        let Some(record) = self.ring_of(from).await? else { return Ok(()) };
+        self.adopt(record).await.map_err(|error| error.to_string())
     }
 
-    /// The ring of the member called `name`, and its catalog. `None` for this node itself.
-    pub(super) async fn ring_of(
-        &self,
-        name: &str,
-    ) -> Result<Option<(RingRecord, Catalog)>, String> {
+    /// The ring of the member called `name`. `None` for this node itself.
+    pub(super) async fn ring_of(&self, name: &str) -> Result<Option<RingRecord>, String> {
         let Some(peer) = self.cluster.peer_called(name) else { return Ok(None) };
         let deadline = calls::peer_deadline(&peer, Distance::Remote, ANSWER_WITHIN);
         let head = RequestHead { request_id: 0, deadline };
@@ -88,12 +84,11 @@ impl RingKeeper {
     }
 }
 
-/// Gets the ring of `peer`, and its catalog.
+/// Gets the ring of `peer`.
 pub(in crate::service) async fn fetch_ring(
     peer: &Peer,
     head: RequestHead,
-) -> Result<(RingRecord, Catalog), CallError> {
+) -> Result<RingRecord, CallError> {
     calls::connect(peer, head.deadline).await;
-    let LatestRing { record, catalog } = peer.call(head, &GetRing).await?;
-    Ok((record, catalog))
+    peer.call(head, &GetRing).await
 }

@@ -13,7 +13,6 @@ use std::time::Duration;
 use rand::RngExt as _;
 
 use super::RingKeeper;
-use crate::domain::catalog::Catalog;
 use crate::domain::event;
 use crate::domain::membership::MemberInfo;
 use crate::domain::ring::{Ring, RingNumber, RingRecord};
@@ -50,8 +49,8 @@ impl RingKeeper {
         if *equal == Some((number, neighbor.process)) {
             return;
         }
-        let Ok(Some((record, catalog))) = self.ring_of(&neighbor.name).await else { return };
-        if !is_fork(view.ring(), &record, &catalog) {
+        let Ok(Some(record)) = self.ring_of(&neighbor.name).await else { return };
+        if !is_fork(view.ring(), &record) {
             *equal = (record.number == number).then_some((number, neighbor.process));
             return;
         }
@@ -67,7 +66,7 @@ impl RingKeeper {
             return;
         }
         let next = RingRecord { number: number.next(), ..view.ring().record().clone() };
-        if let Err(error) = self.decide_with(next, None, self.may_begin_anew()).await {
+        if let Err(error) = self.decide(next, self.may_begin_anew()).await {
             tracing::debug!(%error, "cannot replace the forked rings: trying again");
         }
     }
@@ -87,10 +86,9 @@ fn in_turn_after(own: &str, mut names: Vec<Arc<str>>) -> Vec<Arc<str>> {
     names
 }
 
-/// True if `record` and `catalog` have the number of `own`, and were decided in another vote.
-fn is_fork(own: &Ring, record: &RingRecord, catalog: &Catalog) -> bool {
-    let is_decided = catalog.is_recorded() || own.catalog().is_recorded();
-    let differs = record != own.record() || is_decided && catalog != own.catalog();
+/// True if `record` has the number of `own`, and was decided in another vote.
+fn is_fork(own: &Ring, record: &RingRecord) -> bool {
+    let differs = record != own.record();
     // Rings with other partitions are of different clusters, and cannot replace each other.
     differs && record.number == own.number() && record.partitions == own.partitions()
 }
@@ -98,6 +96,7 @@ fn is_fork(own: &Ring, record: &RingRecord, catalog: &Catalog) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::domain::catalog::{BucketPolicy, Catalog};
     use crate::domain::ring::Member;
 
     fn ring(names: &[&str], partitions: u32) -> Ring {
@@ -120,11 +119,13 @@ mod tests {
 
     #[test]
     fn only_different_rings_of_one_number_and_cluster_are_a_fork() {
-        let (own, none) = (ring(&["a", "b"], 16), Catalog::default());
+        let own = ring(&["a", "b"], 16);
         let other = ring(&["a", "c"], 16).record().clone();
-        assert!(is_fork(&own, &other, &none));
-        assert!(!is_fork(&own, own.record(), &none));
-        assert!(!is_fork(&own, ring(&["a", "c"], 32).record(), &none));
-        assert!(!is_fork(&own, &RingRecord { number: other.number.next(), ..other }, &none));
+        assert!(is_fork(&own, &other));
+        assert!(!is_fork(&own, own.record()));
+        let catalog = Catalog::default().begin(1, "b", BucketPolicy::Lww);
+        assert!(is_fork(&own, &RingRecord { catalog, ..own.record().clone() }));
+        assert!(!is_fork(&own, ring(&["a", "c"], 32).record()));
+        assert!(!is_fork(&own, &RingRecord { number: other.number.next(), ..other }));
     }
 }

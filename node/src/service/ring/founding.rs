@@ -20,7 +20,6 @@ use super::first_holdings;
 use super::following::fetch_ring;
 use super::outdated::Outdated;
 use crate::config::{self, Config};
-use crate::domain::catalog::Catalog;
 use crate::domain::event;
 use crate::domain::membership::MemberInfo;
 use crate::domain::recovery::Evidence;
@@ -110,11 +109,6 @@ pub(crate) async fn recorded_ring(config: &Config) -> Result<Option<RingState>, 
     Err(FoundingError::OtherRing { folder, changes: changes.join(". ") })
 }
 
-/// Reads the catalog of the ring in the data folder.
-pub(crate) async fn recorded_catalog(config: &Config) -> Result<Catalog, FoundingError> {
-    ring_file::load_catalog(&config.data).await.map_err(FoundingError::Unreadable)
-}
-
 /// Names of the nodes that begin the cluster, sorted. Empty: this node joins one that exists.
 fn founders(config: &Config) -> Vec<String> {
     let listed = config.members.iter().filter(|member| member.vnodes > 0);
@@ -136,12 +130,11 @@ pub(crate) async fn find_ring(
     recorded: Option<RingState>,
 ) -> Result<RingState, FoundingError> {
     let folder = engine.identity().node;
-    let ((record, catalog), before) = match recorded {
+    let (record, before) = match recorded {
         Some(state) if state.folder == folder => return review(config, engine, state).await,
         // The folder is an older copy. Others may have a later ring, and hold what it held.
         Some(RingState { record, holdings, .. }) => {
-            let catalog = recorded_catalog(config).await?;
-            (newer_ring(gossip, peers, record.number).await.unwrap_or((record, catalog)), holdings)
+            (newer_ring(gossip, peers, record.number).await.unwrap_or(record), holdings)
         }
         None => {
             engine.note_evidence(Evidence::NoRing);
@@ -154,7 +147,7 @@ pub(crate) async fn find_ring(
     let holdings = first_holdings(&ring, ring.index_of(&config.node), before);
     let acceptor = Acceptor::default();
     let state = RingState { folder, record: ring.record().clone(), acceptor, holdings };
-    ring_file::save(&config.data, &state, &catalog).await.map_err(FoundingError::Write)?;
+    ring_file::save(&config.data, &state).await.map_err(FoundingError::Write)?;
     for (partition, holding) in (0..).zip(&state.holdings).filter(|_| event::ARE_READ) {
         if holding.role == Role::Released {
             event::ReplicaOutdated { partition }.note();
@@ -180,8 +173,7 @@ async fn review(
         Outdated::find(engine, place, holdings, false).await.map_err(FoundingError::Write)?;
     if !outdated.is_empty() {
         (0..).zip(&mut state.holdings).for_each(|(at, holding)| outdated.apply(at, holding));
-        let catalog = recorded_catalog(config).await?;
-        ring_file::save(&config.data, &state, &catalog).await.map_err(FoundingError::Write)?;
+        ring_file::save(&config.data, &state).await.map_err(FoundingError::Write)?;
         outdated.note_released();
     }
     Ok(state)
@@ -192,7 +184,7 @@ async fn first_ring(
     config: &Config,
     gossip: &Gossip,
     peers: &Peers,
-) -> Result<(RingRecord, Catalog), FoundingError> {
+) -> Result<RingRecord, FoundingError> {
     let listed: Vec<Member> = config.members.iter().map(listed).collect();
     let n = usize::from(config.replication.n);
     let mut founders = config.founders.clone();
@@ -200,7 +192,7 @@ async fn first_ring(
     let found = |members: &[Member]| {
         let ring = Ring::build(members, config.ring.partitions, n)?;
         event::FirstRingBuilt.note();
-        Ok((ring.record().clone(), Catalog::default()))
+        Ok(ring.record().clone())
     };
     loop {
         // With a list of members, every node builds the same first ring.
@@ -233,11 +225,7 @@ async fn first_ring(
 
 /// Gets a ring later than `known` from a member that has the newest one, and waits for one that is
 /// still starting. `None`: no process is heard that has such a ring.
-async fn newer_ring(
-    gossip: &Gossip,
-    peers: &Peers,
-    known: RingNumber,
-) -> Option<(RingRecord, Catalog)> {
+async fn newer_ring(gossip: &Gossip, peers: &Peers, known: RingNumber) -> Option<RingRecord> {
     let mut turn = 0;
     loop {
         let (number, mut names) = gossip.ring_sources();

@@ -62,14 +62,12 @@ use super::gossip::Gossip;
 use super::gossip::generation::Generation;
 use super::repair::anti_entropy::AntiEntropy;
 use super::replica::Replica;
-use crate::domain::catalog::Catalog;
 use crate::domain::event;
 use crate::domain::recovery::{Duty, Placement};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::handover::{Holding, Receiver, Role, Verdict};
 use crate::domain::ring::vote::{self, Acceptor};
 use crate::domain::ring::{NodeIndex, PartitionId, ReplicaId, Ring, RingRecord};
-use crate::rpc::message::catalog::AskVote;
 use crate::rpc::message::ring::{
     Moves, RingReply, RingRequest, TakeOver, Taken, TakenBy, WasTaken,
 };
@@ -147,17 +145,12 @@ impl RingKeeper {
     /// The disk's error. The node goes on with the ring that it has. If the new one has removed it,
     /// it serves no replica.
     pub async fn adopt(&self, record: RingRecord) -> io::Result<()> {
-        self.adopt_with(record, self.view().ring().catalog().clone()).await
-    }
-
-    /// [`adopt`](Self::adopt) for a ring that was decided with `catalog`.
-    async fn adopt_with(&self, record: RingRecord, catalog: Catalog) -> io::Result<()> {
         let mut acceptor = self.acceptor.lock().await;
         if record.number <= self.cluster.view().ring().number() {
             return Ok(());
         }
         let known = self.cluster.view().ring().number();
-        let ring = Ring::new(record).with_catalog(catalog);
+        let ring = Ring::new(record);
         let me = ring.index_of(self.cluster.name());
         let gone: Vec<NodeIndex> = ring.record().removed_after(known).collect();
         let is_gone = me.is_some_and(|me| gone.contains(&me));
@@ -247,13 +240,13 @@ impl RingKeeper {
         let folder = self.replica.engine().identity().node;
         let (record, acceptor) = (ring.record().clone(), acceptor.clone());
         let state = RingState { folder, record, acceptor, holdings };
-        let saved = ring_file::save(&self.folder, &state, ring.catalog()).await;
+        let saved = ring_file::save(&self.folder, &state).await;
         let is_full = saved.as_ref().is_err_and(|error| {
             matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
         });
         let is_needed = self.view().is_owner() || self.is_leaving();
         if is_full && is_needed && self.lend_reserve().await {
-            return ring_file::save(&self.folder, &state, ring.catalog()).await;
+            return ring_file::save(&self.folder, &state).await;
         }
         saved
     }
@@ -335,38 +328,35 @@ impl RingKeeper {
     pub(super) async fn vote_for(
         &self,
         from: &str,
-        request: AskVote,
-    ) -> Result<(vote::Answer, Catalog), Refusal> {
-        if request.question.after > self.cluster.view().ring().number() {
+        question: vote::Question,
+    ) -> Result<vote::Answer, Refusal> {
+        if question.after > self.cluster.view().ring().number() {
             self.cluster.note_newer_ring(from);
         }
-        self.vote(request).await
+        self.vote(question).await
     }
 
-    /// Votes on the next ring. The vote is durable when this returns. Also returns the catalog of
-    /// the record that this node has accepted.
-    async fn vote(&self, request: AskVote) -> Result<(vote::Answer, Catalog), Refusal> {
-        let AskVote { question, catalog } = request;
+    /// Votes on the next ring. The vote is durable when this returns.
+    async fn vote(&self, question: vote::Question) -> Result<vote::Answer, Refusal> {
         let mut acceptor = self.acceptor.lock().await;
         event::VoteAsked.note();
         let after_ring = question.after.word();
         let view = self.cluster.view();
         let me = (view.me(), self.replica.engine().identity().node);
         let mut after = acceptor.clone();
-        let answer = after.answer(question, catalog, view.ring().record(), me);
+        let answer = after.answer(question, view.ring().record(), me);
         if after != *acceptor && !mutant("voter-forgets-its-vote") {
             self.save(&after, &BTreeMap::new()).await.map_err(cannot_write)?;
             *acceptor = after;
         }
         event::RingVoted { accepted: matches!(answer, vote::Answer::Accepted) }.note();
         event::VoteGiven { answer: answer.number(), after: after_ring }.note();
-        Ok((answer, acceptor.catalog().clone()))
+        Ok(answer)
     }
 
     /// The record that this node has accepted, if it may not be decided yet.
-    async fn accepted(&self) -> Option<(RingRecord, Catalog)> {
-        let acceptor = self.acceptor.lock().await;
-        Some((acceptor.accepted()?.clone(), acceptor.catalog().clone()))
+    async fn accepted(&self) -> Option<RingRecord> {
+        self.acceptor.lock().await.accepted().cloned()
     }
 
     /// Gives replicas to the member called `by`, if it has all that is here.

@@ -16,10 +16,11 @@ use crate::config::Config;
 use crate::domain::catalog::{BucketPolicy, Catalog};
 use crate::domain::policy::Policies;
 use crate::domain::ring::Ring;
+use crate::domain::ring::RingRecord;
 use crate::rpc::identity::LocalInfo;
 use crate::rpc::terms::PolicyTerms;
 use crate::service::replica::Replica;
-use crate::storage::{Engine, OpenError, ring_file};
+use crate::storage::{Engine, OpenError};
 
 /// The policies of a node that starts.
 pub(crate) struct Start {
@@ -32,21 +33,22 @@ pub(crate) struct Start {
 }
 
 impl Start {
-    /// Reads the data directory, which may have a ring.
+    /// Reads the data directory, which may have a `ring`.
     pub(crate) async fn find(
         config: &Config,
         engine: &Engine,
-        has_ring: bool,
+        ring: Option<&RingRecord>,
     ) -> Result<Self, OpenError> {
         let configured = config.policies();
         let (wishes, pruning) = (Catalog::of_config(&configured), configured.pruning());
         let terms = Arc::new(PolicyTerms::new(Policies::default().with_pruning(pruning).digest()));
         let registers = engine.load_registers().await?;
         let has_data = engine.stats().keys > 0 || !engine.hint_owners().is_empty();
-        let recorded = ring_file::load_catalog(&config.data).await?;
-        let saved = if recorded.is_recorded() {
-            Some(recorded)
-        } else if has_ring || has_data {
+        let saved = if let Some(ring) = ring
+            && ring.catalog.is_recorded()
+        {
+            Some(ring.catalog.clone())
+        } else if ring.is_some() || has_data {
             engine.load_base_policies().await?
         } else {
             None
