@@ -16,7 +16,6 @@ use super::problem::Problem;
 use super::upload::Upload;
 use crate::domain::ring::{RingNumber, planner};
 use crate::service::ring::commit::{Asked, CommitError, Plan};
-use crate::service::ring::objection::Objection;
 
 /// Path that plans a change.
 pub const PLAN: &str = "/v1/cluster/plan";
@@ -77,14 +76,7 @@ pub(super) async fn answer(
 }
 
 fn plan(app: &App, asked: &Asked) -> Result<Plan, Problem> {
-    app.ring.plan_or_object(asked).map_err(|objections| {
-        let codes: Vec<&str> = objections.iter().map(|one| one.code.0).collect();
-        let refusal = problem(&Objection::refusal(&objections)).with("codes", codes);
-        match objections.iter().find_map(|one| one.remedy.as_ref()) {
-            Some(remedy) => refusal.with("remedy", serde_json::json!(remedy)),
-            None => refusal,
-        }
-    })
+    app.ring.plan(asked).map_err(|error| problem(&error))
 }
 
 fn read<T: for<'a> Deserialize<'a>>(body: &[u8]) -> Result<T, Problem> {
@@ -101,8 +93,16 @@ fn unreadable(error: &serde_json::Error) -> Problem {
 
 fn problem(error: &CommitError) -> Problem {
     match error {
-        CommitError::Refused(reasons) => {
-            Problem::conflict("plan-refused", error).with("reasons", reasons.clone())
+        CommitError::Refused(objections) => {
+            let reasons: Vec<&str> = objections.iter().map(|one| one.text.as_str()).collect();
+            let codes: Vec<&str> = objections.iter().map(|one| one.code.0).collect();
+            let refusal = Problem::conflict("plan-refused", error)
+                .with("reasons", reasons)
+                .with("codes", codes);
+            match objections.iter().find_map(|one| one.remedy.as_ref()) {
+                Some(remedy) => refusal.with("remedy", serde_json::json!(remedy)),
+                None => refusal,
+            }
         }
         CommitError::Outdated(RingNumber { number, .. }) => {
             Problem::conflict("plan-outdated", error).with("ring", *number)

@@ -43,8 +43,8 @@ pub const ALL: &str = "all";
 #[derive(Debug, thiserror::Error)]
 pub enum CommitError {
     /// The plan is refused.
-    #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
-    Refused(Vec<String>),
+    #[error("{}", .0.iter().map(|one| one.text.as_str()).collect::<Vec<_>>().join("; "))]
+    Refused(Vec<Objection>),
     /// Another change came first.
     #[error("the ring is number {0} by now: plan again")]
     Outdated(RingNumber),
@@ -87,11 +87,6 @@ impl RingKeeper {
     /// # Errors
     /// [`CommitError::Refused`], with all reasons.
     pub fn plan(&self, asked: &Asked) -> Result<Plan, CommitError> {
-        self.plan_or_object(asked).map_err(|objections| Objection::refusal(&objections))
-    }
-
-    /// [`plan`](Self::plan) whose reasons have their codes.
-    pub(crate) fn plan_or_object(&self, asked: &Asked) -> Result<Plan, Vec<Objection>> {
         let view = self.view();
         let asked = &with_replacements(&view, asked);
         let present = view.ring().record();
@@ -119,7 +114,7 @@ impl RingKeeper {
                         * u32::from(!mutant("plan-hides-lost-partitions")),
                 })
             }
-            Ok(_) | Err(_) => Err(refused),
+            Ok(_) | Err(_) => Err(CommitError::Refused(refused)),
         }
     }
 

@@ -1,18 +1,18 @@
 //! The reasons for which a ring change is refused. Their texts may change, and their codes may not.
 
-use super::commit::CommitError;
 use crate::domain::ring::planner::Reason;
 
 /// One reason.
-pub(crate) struct Objection {
+#[derive(Debug)]
+pub struct Objection {
     pub(crate) code: Code,
     /// What is wrong, and what to do.
-    text: String,
+    pub(crate) text: String,
     pub(crate) remedy: Option<Remedy>,
 }
 
 /// What lets an earlier change go on, if waiting may not help. It is the text's advice as data.
-#[derive(serde::Serialize)]
+#[derive(Debug, serde::Serialize)]
 #[serde(tag = "action", rename_all = "kebab-case")]
 pub(crate) enum Remedy {
     /// Start these nodes, or remove them.
@@ -22,17 +22,12 @@ pub(crate) enum Remedy {
 }
 
 /// The kind of a reason. `docs/operations-reference.md` lists them.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Code(pub(crate) &'static str);
 
 impl Objection {
     pub(super) fn with(self, remedy: Remedy) -> Self {
         Self { remedy: Some(remedy), ..self }
-    }
-
-    /// The released error, which has only the texts.
-    pub(crate) fn refusal(all: &[Self]) -> CommitError {
-        CommitError::Refused(all.iter().map(|one| one.text.clone()).collect())
     }
 }
 
