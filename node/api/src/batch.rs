@@ -1,5 +1,4 @@
-//! The schema of a batch. [`data::Batch`](crate::data::Batch) is public and exhaustive, so it gains
-//! no operations.
+//! The schema of a batch. The node reads batches with types that borrow from the body.
 #![expect(dead_code, reason = "only the schema is made from these types")]
 
 use schemars::JsonSchema;
