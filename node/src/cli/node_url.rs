@@ -19,6 +19,7 @@ use crate::config::address::{HostPort, is_loopback};
 use crate::domain::key::Printable;
 use crate::http::write_method::{self, WRITE_METHOD};
 use crate::runtime::time;
+use crate::tls::NotEncrypted;
 
 pub(super) mod addresses;
 pub(super) mod default;
@@ -192,7 +193,8 @@ fn no_response(error: &ClientError) -> Failure {
 /// True if a handshake got something other than TLS back. A wrong certificate is not such a case.
 fn speaks_no_tls(error: &ClientError) -> bool {
     let ClientError::Connect { source, .. } = error else { return false };
-    source.kind() == ErrorKind::UnexpectedEof || source.to_string().contains("does not encrypt")
+    let is_plaintext = source.get_ref().is_some_and(|cause| cause.is::<NotEncrypted>());
+    is_plaintext || source.kind() == ErrorKind::UnexpectedEof
 }
 
 /// Makes a failure of an answer with an error status. `doing` says what failed: "cannot read b/k".

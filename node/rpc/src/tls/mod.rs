@@ -63,6 +63,7 @@ use starling_runtime::net::TcpStream;
 use starling_runtime::sync::lock;
 use stream::Opened;
 pub use stream::Stream;
+pub use verify::NotEncrypted;
 
 /// The first byte of every TLS connection: the type of a handshake record.
 const HANDSHAKE: u8 = 22;

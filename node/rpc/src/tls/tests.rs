@@ -89,7 +89,7 @@ fn caller_of_a_side_that_does_not_encrypt_learns_why() {
         b.write_all(b"HTTP/1.1 400 Bad Request").await.unwrap();
         n1.connect(a, None).await.err().unwrap()
     });
-    assert!(failed.to_string().contains("does not encrypt"), "{failed}");
+    assert!(failed.get_ref().is_some_and(|cause| cause.is::<super::NotEncrypted>()), "{failed}");
 }
 
 #[test]

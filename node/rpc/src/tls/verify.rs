@@ -64,12 +64,17 @@ impl<V: ?Sized> Explained<V> {
     }
 }
 
+/// The cause of a handshake that got something other than TLS back.
+#[derive(Debug, thiserror::Error)]
+#[error("the other side does not encrypt: has it a secret_file?")]
+pub struct NotEncrypted;
+
 /// Returns `error` in words for operators. That of [`Explained`] stays as it wrote it: rustls puts
 /// "unexpected error" before it.
 pub(super) fn in_plain_words(error: io::Error) -> io::Error {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
         Some(Error::InvalidMessage(InvalidMessage::InvalidContentType)) => {
-            io::Error::new(error.kind(), "the other side does not encrypt: has it a secret_file?")
+            io::Error::new(error.kind(), NotEncrypted)
         }
         Some(Error::General(text)) => io::Error::new(error.kind(), text.clone()),
         Some(_) | None => error,
