@@ -493,8 +493,7 @@ async fn attempt(
     let mut is_made =
         has_copies && (options.is_empty() || change.join.len() + change.leaving().count() > 0);
     for node in change.join.iter().chain(change.leaving()) {
-        is_made = is_made
-            && is_owner(&mut client, &present, *node).await == Some(change.join.contains(node));
+        is_made &= is_owner(&present, *node) == change.join.contains(node);
     }
     // This operator stays until the ring is closed: a node may die while it leaves.
     let stays = plan.lasting_faults().is_some_and(|faulty| change.remove == faulty);
@@ -584,18 +583,10 @@ fn members(progress: &Value) -> Vec<NodeNo> {
     rows.filter_map(|row| serde_json::from_value(row["name"].clone()).ok()).collect()
 }
 
-/// True if `node` is a storage node. Earlier releases list only those in `progress` that have a
-/// partition, so for others a dry run tells. `None`: it does not.
-async fn is_owner(client: &mut Caller, progress: &Value, node: NodeNo) -> Option<bool> {
+/// True if `progress` lists `node` as a storage node that stays.
+fn is_owner(progress: &Value, node: NodeNo) -> bool {
     let mut rows = progress["nodes"].as_array().into_iter().flatten();
-    if let Some(row) = rows.find(|row| row["name"] == node.to_string()) {
-        return Some(row["leaves"] == false);
-    }
-    match ask(client, post("/v1/cluster/plan", &json!({"leave": [node]}))).await {
-        Ok(_) => Some(true),
-        Err(why) if why.codes.is_empty() => None,
-        Err(why) => Some(!why.has(Code::NotAStorageNode)),
-    }
+    rows.any(|row| row["name"] == node.to_string() && row["leaves"] == false)
 }
 
 fn post(path: &str, body: &Value) -> Request {
