@@ -66,8 +66,7 @@ impl Chains {
 }
 
 /// Returns the CA certificates of `secret`, as other programs read them: curl with `--cacert`, for
-/// example. They are not secret. The P-256 CA is first. The Ed25519 CA follows, for nodes of
-/// earlier releases.
+/// example. They are not secret. The P-256 CA is first, and the Ed25519 CA follows.
 ///
 /// # Errors
 /// None, unless the cryptography fails.

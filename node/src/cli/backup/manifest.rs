@@ -24,8 +24,8 @@ use crate::runtime::time;
 pub(super) const NAME: &str = "manifest.json";
 /// File name of the next manifest while it is written.
 pub(super) const TEMPORARY: &str = "manifest.json.tmp";
-/// The newest version of the backup format. A manifest has the lowest one that holds its fields, so
-/// that earlier releases restore it, or refuse it with the true reason.
+/// The newest version of the backup format. A manifest has the lowest one that holds its fields,
+/// and counts as damaged with another.
 const FORMAT: u32 = 2;
 /// The most entries of a list other than that of the files. Each takes more memory than text.
 const ENTRIES_MAX: usize = 1 << 16;
