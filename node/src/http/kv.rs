@@ -10,28 +10,32 @@
 //! | `*`, or a DELETE without one | all values: the node first reads the key for its context |
 //! | a PUT without one | tombstones only; the new value becomes a sibling of the old ones |
 //!
-//! `prolong` changes the lifetime of a value without sending it. `register` has the keys of
-//! linearizable buckets, and `condition` reads their conditions.
+//! `context` has the tokens, and `answer` the responses. `prolong` changes the lifetime of a value
+//! without sending it. `register` has the keys of linearizable buckets, and `condition` reads their
+//! conditions.
 
+mod answer;
 pub(crate) mod condition;
+mod context;
 mod prolong;
 pub(super) mod register;
 mod watch;
 
+pub(super) use answer::{Answer, show};
+pub(super) use context::{Replaces, after, token_of};
 pub(super) use prolong::renew;
 
-use std::fmt::Write as _;
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::http::header::{CONTENT_TYPE, ETAG, IF_MATCH, IF_NONE_MATCH};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
-use axum::response::{IntoResponse, Response};
+use axum::http::header::{ETAG, IF_MATCH, IF_NONE_MATCH};
+use axum::http::{HeaderMap, HeaderName, Method, Uri};
+use axum::response::Response;
 use bytes::Bytes;
 use hyper::Request;
 
+use self::answer::{Shown, acked};
+use self::context::Seen;
 use super::access::Caller;
-use super::date::rfc3339;
 use super::expires_at::Expiry;
 use super::problem::Problem;
 use super::query::{self, Operation, Parameters};
@@ -40,10 +44,8 @@ use super::{App, CAUSAL_CONTEXT, EXPIRES_AT};
 use crate::domain::access::rights::Right;
 use crate::domain::causality::CausalContext;
 use crate::domain::clocks::MajorityTime;
-use crate::domain::context_token;
 use crate::domain::key::Key;
-use crate::domain::object::{Content, Object, Sibling};
-use crate::domain::policy::Policy;
+use crate::domain::object::{Content, Object};
 use crate::domain::quorum::Level;
 use crate::domain::refusal::Refusal;
 use crate::domain::register::command::{Action, Condition};
@@ -63,97 +65,6 @@ pub(super) struct Change {
     pub(super) content: Content,
     /// `None`: the value never expires.
     pub(super) expiry: Option<Expiry>,
-}
-
-/// Values that a write replaces.
-pub(super) enum Replaces {
-    /// Tombstones only. Values become siblings of the new one.
-    Tombstones,
-    /// Values that the client has read.
-    Seen(Seen),
-    /// All values.
-    All,
-    /// The value of a register, if this holds.
-    If(Condition),
-}
-
-/// Content of a context token.
-#[derive(Default)]
-pub(super) struct Seen {
-    context: CausalContext,
-    /// The token's [timestamp](newest_ms), in Unix milliseconds.
-    newest_ms: u64,
-}
-
-impl Seen {
-    /// What a client has seen that has read `object`.
-    fn of(app: &App, key: &Key, object: &Object) -> Self {
-        let newest_ms = newest_ms(app, key, object, now_ms(app, key, object));
-        Self { context: object.context().clone(), newest_ms }
-    }
-
-    /// Reads a token that belongs to `key`. `field`: where the client sent it.
-    fn from_token(field: &str, token: &str, key: &Key) -> Result<Self, Problem> {
-        let (context, newest_ms) = context_token::decode(token, key).map_err(|error| {
-            let why = match token {
-                "" => "it is empty: use the Causal-Context that a read returns".to_owned(),
-                _ if condition::version(token.trim_start_matches("W/")).is_ok() => format!(
-                    "{token} looks like an ETag, not a causal context: an ETag goes into If-Match \
-                     or If-None-Match"
-                ),
-                _ => error.to_string(),
-            };
-            Problem::bad_request("bad-context", format!("{field}: {why}"))
-        })?;
-        Ok(Self { context, newest_ms })
-    }
-}
-
-/// Reads the token that the answer to a read of `key` must cover.
-///
-/// # Errors
-/// 400: the token is damaged, or belongs to another key.
-pub(super) fn after(token: &str, key: &Key) -> Result<After, Problem> {
-    Ok(After { seen: Seen::from_token("after", token, key)?.context, news: None })
-}
-
-impl Replaces {
-    /// Reads the token that came with a write of `key` in `field`, if there was one.
-    ///
-    /// # Errors
-    /// 400: the token is damaged, or belongs to another key.
-    pub(super) fn from_token(field: &str, token: Option<&str>, key: &Key) -> Result<Self, Problem> {
-        let Some(token) = token else { return Ok(Self::Tombstones) };
-        if token == ALL {
-            return Ok(Self::All);
-        }
-        Seen::from_token(field, token, key).map(Self::Seen)
-    }
-
-    /// Makes a DELETE without a token replace all values. A tombstone beside them would hide
-    /// nothing.
-    pub(super) fn or_all(self) -> Self {
-        match self {
-            Self::Tombstones if mutant("plain-delete-replaces-nothing") => self,
-            Self::Tombstones => Self::All,
-            Self::Seen(_) | Self::All | Self::If(_) => self,
-        }
-    }
-
-    /// Adds the condition that came with the write, if there was one.
-    ///
-    /// # Errors
-    /// 400: the write has a token too.
-    pub(super) fn under(self, condition: Option<Condition>) -> Result<Self, Problem> {
-        match (self, condition) {
-            (replaces, None) => Ok(replaces),
-            (Self::Tombstones | Self::All, Some(condition)) => Ok(Self::If(condition)),
-            (Self::Seen(_) | Self::If(_), Some(_)) => {
-                let detail = "a causal context is a condition here too: send it or the ETag";
-                Err(Problem::bad_request("bad-parameter", detail))
-            }
-        }
-    }
 }
 
 fn key_of(uri: &Uri) -> Result<Key, Problem> {
@@ -389,24 +300,6 @@ fn nothing_to_write() -> WriteReply {
     }
 }
 
-/// Returns the response to a write that has its acks.
-fn acked(key: &Key, reply: WriteReply) -> Answer {
-    let WriteReply { context, newest_ms, siblings, required, received, hinted, .. } = reply;
-    let token = context_token::encode(&context, newest_ms, key);
-    let note = note(siblings);
-    let mut body = String::with_capacity(token.len() + note.len() + 128);
-    let acks = format_args!(r#""required":{required},"received":{received},"hinted":{hinted}"#);
-    let _infallible = write!(body, r#"{{"context":"{token}","acks":{{{acks}"#);
-    if !reply.datacenters.is_empty() {
-        // Names of datacenters have no characters that JSON escapes.
-        let counted = reply.datacenters.iter().map(|(name, acks)| format!(r#""{name}":{acks}"#));
-        let counted = counted.collect::<Vec<_>>().join(",");
-        let _infallible = write!(body, r#","datacenters":{{{counted}}}"#);
-    }
-    let _infallible = write!(body, r#"}},"siblings":{siblings}{note}}}"#);
-    Answer { content: Shown::Written(body), token, version: None }
-}
-
 /// What a client gets when its request was refused. It names the datacenters that are away, if the
 /// request needed them.
 fn refused(app: &App, refusal: &Refusal, key: &Key, level: Level) -> Problem {
@@ -424,18 +317,6 @@ fn refused(app: &App, refusal: &Refusal, key: &Key, level: Level) -> Problem {
         Level::One | Level::Count(1) if lacks_witness => problem.without_witness(),
         Level::One | Level::Quorum | Level::All | Level::Count(_) => problem,
     }
-}
-
-/// Returns one more field of the answer if a write left siblings: it says how to resolve them.
-fn note(siblings: u32) -> String {
-    if siblings <= 1 {
-        return String::new();
-    }
-    format!(
-        ",\"note\":\"the key now has {siblings} siblings, since this write did not replace all \
-         that was there: read the key and write with the Causal-Context of that read, or write \
-         with Causal-Context: * to replace them all\""
-    )
 }
 
 /// Reads the context of `key`, so that a write can replace all values.
@@ -508,161 +389,6 @@ fn check_json(value: &[u8]) -> Result<(), Problem> {
             Err(Problem::invalid_json(offset, what))
         }
     }
-}
-
-/// Returns the context token of a read that found `object`.
-pub(super) fn token_of(app: &App, key: &Key, object: &Object) -> String {
-    if object.is_register() {
-        return register::token(key, register::version_of(object));
-    }
-    token_at(app, key, object, now_ms(app, key, object))
-}
-
-fn token_at(app: &App, key: &Key, object: &Object, now_ms: u64) -> String {
-    context_token::encode(object.context(), newest_ms(app, key, object, now_ms), key)
-}
-
-/// Returns the timestamp that a token of `object` carries at `now_ms`. It rises when a value
-/// expires, so that a watch can tell whether its client knows of that.
-fn newest_ms(app: &App, key: &Key, object: &Object, now_ms: u64) -> u64 {
-    let expiries = object.siblings().iter().filter_map(|sibling| sibling.expires_at_ms);
-    let expired_ms = expiries.filter(|at_ms| *at_ms <= now_ms).max();
-    match app.replica.policy(key.bucket()) {
-        Policy::Siblings => expired_ms.unwrap_or(0),
-        Policy::LastWrite => object.newest_ms().saturating_add(expired_ms.is_some().into()),
-    }
-}
-
-/// Successful answer to a request for a key.
-#[derive(Debug)]
-pub(super) struct Answer {
-    content: Shown,
-    token: String,
-    /// The version of a register's value.
-    version: Option<u64>,
-}
-
-#[derive(Debug)]
-enum Shown {
-    /// One value, and when it expires, in Unix milliseconds.
-    Value(Bytes, Option<u64>),
-    /// Body with several values.
-    Siblings(String),
-    /// Body of the answer to a write.
-    Written(String),
-}
-
-impl Answer {
-    fn into_response(self) -> Response {
-        let status = self.status();
-        let (body, expires_at_ms) = match self.content {
-            Shown::Value(value, expires_at_ms) => (Body::from(value), expires_at_ms),
-            Shown::Siblings(body) | Shown::Written(body) => ((body + "\n").into(), None),
-        };
-        let mut response = respond(status, body, &self.token);
-        let expires_at = expires_at_ms.and_then(|ms| HeaderValue::try_from(rfc3339(ms)).ok());
-        if let Some(expires_at) = expires_at {
-            response.headers_mut().insert(EXPIRES_AT, expires_at);
-        }
-        if let Some(version) = self.version {
-            response.headers_mut().insert(ETAG, register::etag(version));
-        }
-        response
-    }
-
-    /// Returns the answer as fields of a JSON object, without its braces: `"value":…,"context":…`.
-    pub(super) fn fields(&self) -> String {
-        match &self.content {
-            Shown::Value(value, expires_at_ms) => {
-                // Stored values are valid JSON and so valid UTF-8: they were checked when written.
-                let value = String::from_utf8_lossy(value);
-                let expiry = expiry_field(*expires_at_ms);
-                let etag = etag_field(self.version);
-                format!(r#""value":{value},"context":"{}"{etag}{expiry}"#, self.token)
-            }
-            Shown::Siblings(body) | Shown::Written(body) => {
-                let inside = body.strip_prefix('{').and_then(|body| body.strip_suffix('}'));
-                inside.unwrap_or_default().to_owned()
-            }
-        }
-    }
-
-    /// Returns only the context, as a field of a JSON object.
-    pub(super) fn context_field(&self) -> String {
-        format!(r#""context":"{}"{}"#, self.token, etag_field(self.version))
-    }
-
-    /// Returns the HTTP status.
-    pub(super) fn status(&self) -> StatusCode {
-        match self.content {
-            Shown::Value(..) | Shown::Written(_) => StatusCode::OK,
-            Shown::Siblings(_) => StatusCode::MULTIPLE_CHOICES,
-        }
-    }
-}
-
-/// Returns the answer that shows `object`: one value, or several.
-///
-/// # Errors
-/// 404: all values are deleted or expired.
-pub(super) fn show(app: &App, key: &Key, object: &Object) -> Result<Answer, Problem> {
-    if object.is_register() {
-        return register::show(key, object);
-    }
-    let now_ms = now_ms(app, key, object);
-    let token = token_at(app, key, object, now_ms);
-    match object.shown(now_ms).as_slice() {
-        [] | [(_, None)] => Err(Problem::no_such_key(key, Some(token))),
-        [(sibling, Some(value))] => {
-            let content = Shown::Value((*value).clone(), sibling.expires_at_ms);
-            Ok(Answer { content, token, version: None })
-        }
-        siblings => {
-            app.metrics.conflicts.increment();
-            Ok(Answer {
-                content: Shown::Siblings(conflict_body(siblings, &token)),
-                token,
-                version: None,
-            })
-        }
-    }
-}
-
-fn conflict_body(siblings: &[(&Sibling, Option<&Bytes>)], token: &str) -> String {
-    let mut body = String::from(r#"{"siblings":["#);
-    for (at, (sibling, value)) in siblings.iter().enumerate() {
-        let comma = if at == 0 { "" } else { "," };
-        let written_at = rfc3339(sibling.written_at_ms);
-        let what = match value {
-            // Stored values are valid JSON and so valid UTF-8: they were checked when written.
-            Some(value) => format!(r#""value":{}"#, String::from_utf8_lossy(value)),
-            None => r#""deleted":true"#.to_owned(),
-        };
-        let expiry = expiry_field(sibling.expires_at_ms);
-        let _infallible = write!(body, r#"{comma}{{{what},"written_at":"{written_at}"{expiry}}}"#);
-    }
-    let _infallible = write!(body, r#"],"context":"{token}"}}"#);
-    body
-}
-
-/// Returns one more field of an answer if a value expires.
-fn expiry_field(expires_at_ms: Option<u64>) -> String {
-    expires_at_ms.map(|ms| format!(r#","expires_at":"{}""#, rfc3339(ms))).unwrap_or_default()
-}
-
-/// Returns one more field of an answer if a value has a version.
-fn etag_field(version: Option<u64>) -> String {
-    version.map(|version| format!(r#","etag":"{version}""#)).unwrap_or_default()
-}
-
-fn respond(status: StatusCode, body: Body, token: &str) -> Response {
-    let mut response = (status, body).into_response();
-    let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    if let Ok(token) = HeaderValue::try_from(token) {
-        headers.insert(CAUSAL_CONTEXT, token);
-    }
-    response
 }
 
 #[cfg(test)]
