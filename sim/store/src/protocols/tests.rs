@@ -22,6 +22,14 @@ fn a_plan_passes_and_replays_from_its_file() {
     }
 }
 
+/// Keys are collected while an exchange over a slow WAN still has them in its list.
+#[test]
+fn a_slow_exchange_sends_no_collected_key() {
+    let plan = ProtocolPlan::draw(Protocol::AntiEntropy, 818_134);
+    let (report, _) = run(&plan, Keeping::Nothing);
+    assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation());
+}
+
 #[test]
 fn mutants_fail_in_their_checks_with_a_short_trace() {
     for (protocol, mutant, check) in [

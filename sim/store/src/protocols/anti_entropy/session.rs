@@ -207,7 +207,16 @@ impl Cluster {
             self.journal.advance(now);
             let replica = self.replica(session.node, start.partition);
             match exchange.step() {
-                Step::Ask(ask) => return self.ask(session, Task::Exchange(start, exchange), &ask),
+                Step::Ask(mut ask) => {
+                    // As the node does: what was listed may have been collected since.
+                    if let Ask::Objects { put, .. } = &mut ask
+                        && !replica.is_unverified()
+                    {
+                        let held = |key: &Key| Some((key.clone(), replica.data.get(key)?.clone()));
+                        *put = put.iter().filter_map(|(key, _)| held(key)).collect();
+                    }
+                    return self.ask(session, Task::Exchange(start, exchange), &ask);
+                }
                 Step::List(region) => {
                     let (held, has_more) = replica.list(&region, now);
                     exchange.listed(held, has_more);
