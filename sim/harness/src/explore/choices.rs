@@ -331,7 +331,7 @@ impl<P: Plan> Chooser<'_, P> {
         self.choices.all.push(Choice {
             priority: Priority::of(&what, &step, self.taken),
             sentence: step.words(&what, &self.plan.stage(), around),
-            fault: plan::Fault { id, at: At::Ms(0), for_ms, what },
+            fault: plan::Fault::new(id, At::Ms(0), for_ms, what),
             step,
             fork_ns: self.taken.fork_ns,
             place: self.place,

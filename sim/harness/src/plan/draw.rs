@@ -187,7 +187,7 @@ impl Swarm<'_> {
             } else {
                 At::Ms(at_ms)
             };
-            Fault { id: id as u32, at, for_ms, what }
+            Fault::new(id as u32, at, for_ms, what)
         };
         (first_id..first_id + die.magnitude(1, most)).map(fault).collect()
     }

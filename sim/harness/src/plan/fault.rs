@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Stage;
+use super::aim::Aim;
 use super::step::{Step, Surroundings};
 use super::words::{Names, percent};
 use crate::machine::{Machine, NodeNo};
@@ -15,10 +16,33 @@ pub struct Fault<K = FaultKind> {
     pub id: u32,
     /// When it begins.
     pub at: At,
+    /// The kind of step for which it waits after `at`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub aim: Option<Aim>,
+    /// The exact step at which it begins.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub step: Option<Step>,
+    /// The id of the fault for which it is the substitute. Only one of the two begins: the
+    /// substitute does if the run has done nothing that the other one could hit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub instead_of: Option<u32>,
     /// How long it lasts. Healing ends it earlier.
     pub for_ms: u64,
     /// What it does.
     pub what: K,
+}
+
+impl<K> Fault<K> {
+    /// A fault that begins `at` a time or an event, and waits for no step.
+    pub const fn new(id: u32, at: At, for_ms: u64, what: K) -> Self {
+        Self { id, at, aim: None, step: None, instead_of: None, for_ms, what }
+    }
+
+    /// The same fault, with what it does as another type.
+    pub fn map<L>(self, convert: impl FnOnce(K) -> L) -> Fault<L> {
+        let Self { id, at, aim, step, instead_of, for_ms, what } = self;
+        Fault { id, at, aim, step, instead_of, for_ms, what: convert(what) }
+    }
 }
 
 /// When a fault begins.

@@ -82,25 +82,6 @@ pub trait Plan: Clone + PartialEq {
         None
     }
 
-    /// The aim of the fault with this id.
-    #[doc(hidden)]
-    fn aim(&self, _fault: u32) -> Option<aim::Aim> {
-        None
-    }
-
-    /// The exact step at which the fault with this id begins.
-    #[doc(hidden)]
-    fn step(&self, _fault: u32) -> Option<step::Step> {
-        None
-    }
-
-    /// The id of the fault for which the one with this id is the substitute. Only one of the two
-    /// begins: the substitute does if the run has done nothing that the other one could hit.
-    #[doc(hidden)]
-    fn instead_of(&self, _fault: u32) -> Option<u32> {
-        None
-    }
-
     /// True if its steps are noted, and its time for faults ends as soon as the system is quiet.
     #[doc(hidden)]
     fn is_trial(&self) -> bool {
@@ -309,7 +290,7 @@ pub enum PlanError {
 
 /// What a fault of `plan` does, in words.
 pub(crate) fn in_words(plan: &impl Plan, fault: &Fault<Cause>) -> String {
-    fault.what.words_at(plan.step(fault.id).as_ref(), &plan.stage())
+    fault.what.words_at(fault.step.as_ref(), &plan.stage())
 }
 
 /// True for a field that a plan file leaves out.

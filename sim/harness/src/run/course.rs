@@ -25,7 +25,7 @@ pub(crate) struct Entry {
     pub(super) onset: Onset,
     pub(super) for_ms: u64,
     pub(super) what: Harm,
-    /// The place of the fault for which it is the [substitute](Plan::instead_of).
+    /// The place of the fault for which it is the [substitute](Fault::instead_of).
     pub(super) instead_of: Option<usize>,
 }
 
@@ -75,8 +75,8 @@ impl Course {
         let (planned, mut faults) = (plan.faults(), Vec::new());
         for fault in &planned {
             let place_of = |id| planned.iter().position(|other| other.id == id);
-            let instead_of = plan.instead_of(fault.id).and_then(place_of);
-            faults.push(Entry { instead_of, ..Entry::new(fault.clone(), Onset::of(plan, fault)) });
+            let instead_of = fault.instead_of.and_then(place_of);
+            faults.push(Entry { instead_of, ..Entry::new(fault.clone(), Onset::of(fault)) });
         }
         faults.extend(plan.outages().into_iter().map(|fault| Entry::new(fault, Onset::Outage)));
         Self {
@@ -125,8 +125,8 @@ impl Entry {
 }
 
 impl Onset {
-    fn of(plan: &impl Plan, fault: &Fault<Cause>) -> Self {
-        match (plan.step(fault.id), plan.aim(fault.id), &fault.at) {
+    fn of(fault: &Fault<Cause>) -> Self {
+        match (fault.step.clone(), fault.aim, &fault.at) {
             (Some(step), _, _) => Self::Step(step),
             (None, Some(aim), _) if aim.from == Some(Start::FirstStart) => Self::FirstStart(aim),
             (None, _, At::On(trigger)) => Self::Event(trigger.clone()),

@@ -230,8 +230,7 @@ impl Faults {
         if let Some(end) = end_probe {
             self.end_probe.get_or_init(|| end);
         }
-        let Fault { id, at, for_ms, what } = fault;
-        let fault = Fault { id, at, for_ms, what: Cause::Common(what) };
+        let fault = fault.map(Cause::Common);
         let place = self.planned.push(Entry::new(fault, Onset::Step(step)));
         self.branch.set(place).expect("a branch adds one fault");
     }

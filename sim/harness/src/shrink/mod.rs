@@ -161,7 +161,7 @@ fn shorten(text: &mut Value, part: &str, plan: &impl Plan) -> Option<()> {
     });
     let requests = plan.operations().into_iter().map(|(at_ms, _)| at_ms);
     // An aim may wait for the response to the last request.
-    let has_aim = plan.faults().iter().any(|fault| plan.aim(fault.id).is_some());
+    let has_aim = plan.faults().iter().any(|fault| fault.aim.is_some());
     let last = (faults.chain(requests).max()? + if has_aim { 1_000 } else { 0 }).min(faults_ms);
     text["length"] = serde_json::json!({ "faults_ms": last, "total_ms": last });
     Some(())

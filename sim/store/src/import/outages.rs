@@ -76,7 +76,7 @@ pub(super) fn faults(
             cluster.name(outage.node),
             seconds(for_ms)
         ));
-        PlannedFault { id, at: At::Ms(at_ms), for_ms, what, aim: None }
+        PlannedFault::new(id, At::Ms(at_ms), for_ms, what)
     };
     (0..).zip(&outages).map(fault).collect()
 }

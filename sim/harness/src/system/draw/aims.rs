@@ -1,11 +1,10 @@
 //! Draws faults that aim at the steps where bugs are likely: responses, syncs, starts.
 
-use super::script::Planned;
 use crate::dice::{Dice, Die};
 use crate::machine::NodeNo;
 use crate::plan::aim::{Aim, Start, Step};
 use crate::plan::rows::Fault;
-use crate::plan::{At, FaultKind, Stage, draw};
+use crate::plan::{self, At, FaultKind, Stage, draw};
 use crate::system::describe::Sim;
 
 /// The kinds that can aim, each with its weight and its steps.
@@ -25,7 +24,7 @@ const TARGETS: [(u64, Fault, &[Step]); 9] = [
 type Kinds = [(&'static str, Vec<NodeNo>)];
 
 /// In most cases, adds a few aimed faults to `faults`. A seed without faults stays calm.
-pub(crate) fn add_series(dice: Dice, stage: &Stage, kinds: &Kinds, faults: &mut Vec<Planned>) {
+pub(crate) fn add_series(dice: Dice, stage: &Stage, kinds: &Kinds, faults: &mut Vec<plan::Fault>) {
     let mut aims = Aims { rng: dice.stream("aims", 0, 0), stage, kinds, faults };
     if !aims.faults.is_empty() && aims.rng.chance(85) {
         aims.series();
@@ -43,7 +42,7 @@ pub(crate) fn add_at_first_start(
     stage: &Stage,
     kinds: &Kinds,
     fresh: &[NodeNo],
-    faults: &mut Vec<Planned>,
+    faults: &mut Vec<plan::Fault>,
 ) {
     let Some(rng) = at_first_start(sim, seed).filter(|_| !faults.is_empty()) else { return };
     let mut aims = Aims { rng, stage, kinds, faults };
@@ -63,19 +62,12 @@ pub(crate) fn nodes(stage: &Stage, kinds: &Kinds, kind: Fault) -> Vec<NodeNo> {
 
 /// A few aimed faults of all kinds on `nodes`, for a system that draws its own plans.
 #[doc(hidden)]
-pub fn aimed_faults(
-    dice: Dice,
-    stage: &Stage,
-    nodes: &[NodeNo],
-) -> Vec<(crate::plan::Fault, Option<Aim>)> {
+pub fn aimed_faults(dice: Dice, stage: &Stage, nodes: &[NodeNo]) -> Vec<plan::Fault> {
     let names = TARGETS.iter().map(|row| row.1).chain([Fault::SlowDisk]).map(Fault::name);
     let (kinds, mut faults): (Vec<_>, _) =
         (names.map(|name| (name, nodes.to_vec())).collect(), Vec::new());
     Aims { rng: dice.stream("aims", 0, 0), stage, kinds: &kinds, faults: &mut faults }.series();
-    let split = |Planned { id, at, aim, for_ms, what, .. }| {
-        (crate::plan::Fault { id, at, for_ms, what }, aim)
-    };
-    faults.into_iter().map(split).collect()
+    faults
 }
 
 /// The RNG of the faults during the first start, if this seed has any.
@@ -88,7 +80,7 @@ struct Aims<'a> {
     rng: Die,
     stage: &'a Stage,
     kinds: &'a Kinds,
-    faults: &'a mut Vec<Planned>,
+    faults: &'a mut Vec<plan::Fault>,
 }
 
 impl Aims<'_> {
@@ -187,14 +179,6 @@ impl Aims<'_> {
 
     fn push(&mut self, at_ms: u64, aim: Option<Aim>, for_ms: u64, what: FaultKind) {
         let id = self.faults.len() as u32;
-        self.faults.push(Planned {
-            id,
-            at: At::Ms(at_ms),
-            aim,
-            step: None,
-            instead_of: None,
-            for_ms,
-            what,
-        });
+        self.faults.push(plan::Fault { aim, ..plan::Fault::new(id, At::Ms(at_ms), for_ms, what) });
     }
 }

@@ -5,12 +5,11 @@
 //! sampling), so that a short sweep has them all.
 
 use super::mix::{KILLS, Mix, USUAL_MS_MAX, least_ms, longest_ms};
-use super::script::Planned;
 use crate::dice::{Dice, Die};
 use crate::machine::NodeNo;
 use crate::plan::draw::{self, Needs, Size};
 use crate::plan::rows::Fault;
-use crate::plan::{At, FaultKind, Stage};
+use crate::plan::{self, At, FaultKind, Stage};
 use crate::system::describe::Sim;
 use crate::system::describe::faults::DEPLOYS;
 
@@ -48,7 +47,7 @@ pub(crate) fn stretched_ms(sim: &Sim, seed: u64) -> Option<u64> {
 
 impl Mix<'_> {
     /// `None`: this seed has no single incident.
-    pub(crate) fn incident(&self, seed: u64) -> Option<Vec<Planned>> {
+    pub(crate) fn incident(&self, seed: u64) -> Option<Vec<plan::Fault>> {
         let (number, mut turns) = match number(self.sim, seed) {
             Some(number) => (number, self.possible(self.turns())),
             None if seed.is_multiple_of(5) => (seed / 5, self.favorites()),
@@ -66,15 +65,7 @@ impl Mix<'_> {
         let times = self.times(&mut rng, kind, self.stage.length.faults_ms > self.sim.usual_ms());
         let fault = |(at_ms, for_ms)| {
             let what = on_role(&self.stage, &mut rng, kind, nodes, for_ms);
-            Planned {
-                id: 0,
-                at: At::Ms(at_ms),
-                aim: None,
-                step: None,
-                instead_of: None,
-                for_ms,
-                what,
-            }
+            plan::Fault::new(0, At::Ms(at_ms), for_ms, what)
         };
         Some(times.into_iter().map(fault).collect())
     }

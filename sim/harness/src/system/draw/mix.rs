@@ -5,7 +5,7 @@
 
 use super::aims;
 use super::limits::Limits;
-use super::script::{Planned, Script};
+use super::script::Script;
 use crate::dice::{Dice, Die};
 use crate::machine::NodeNo;
 use crate::plan::draw::{self, Needs, shuffled};
@@ -37,7 +37,7 @@ pub(crate) struct Mix<'a> {
 }
 
 /// The faults of `seed`, for the machines of `script`.
-pub(crate) fn faults(sim: &Sim, script: &Script, seed: u64) -> Vec<Planned> {
+pub(crate) fn faults(sim: &Sim, script: &Script, seed: u64) -> Vec<plan::Fault> {
     let mix = Mix {
         sim,
         dice: Dice::new(seed),
@@ -82,7 +82,7 @@ impl Mix<'_> {
         aims::nodes(&self.stage, &self.kinds, kind)
     }
 
-    fn many(&self, seed: u64) -> Vec<Planned> {
+    fn many(&self, seed: u64) -> Vec<plan::Fault> {
         let mut rng = self.dice.stream("mix", 0, 0);
         let (kinds, end_ms) = (self.chosen(&mut rng), self.stage.length.faults_ms);
         let rounds = rng.within(1, (end_ms / LENGTH.as_millis() as u64).max(1));
@@ -91,21 +91,11 @@ impl Mix<'_> {
         let (short_percent, long_percent) = (rng.pick(&[0, 0, 20]), rng.pick(&[0, 3, 15]));
         for round in 0..rounds {
             let dice = if round == 0 { self.dice } else { Dice::new(rng.within(0, u64::MAX)) };
-            let planned = |plan::Fault { id, at, for_ms, what }| Planned {
-                id,
-                at,
-                aim: None,
-                step: None,
-                instead_of: None,
-                for_ms,
-                what,
-            };
-            let mut faults =
-                Vec::from_iter(draw::faults(dice, &stage, &kinds).into_iter().map(planned));
+            let mut faults = draw::faults(dice, &stage, &kinds);
             aims::add_series(dice, &stage, &kinds, &mut faults);
             // Triggers count their events from the start.
             faults.retain(|fault| round == 0 || matches!(fault.at, At::Ms(_)));
-            for Planned { at, aim, for_ms, what, .. } in &mut faults {
+            for plan::Fault { at, aim, for_ms, what, .. } in &mut faults {
                 let At::Ms(at_ms) = at else { continue };
                 *at_ms += round * stage.length.faults_ms;
                 let most_ms = longest_ms(end_ms - *at_ms);

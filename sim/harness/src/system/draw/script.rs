@@ -8,13 +8,11 @@ use serde_json::Value;
 use crate::host::Host;
 use crate::host::inputs::Digests;
 use crate::machine::{ClientNo, NodeNo};
-use crate::plan::aim::Aim;
 use crate::plan::date::Date;
-use crate::plan::step::Step;
 use crate::plan::text::{self, field, lines};
 use crate::plan::{
-    At, Cause, DECODERS, Expect, Fault, FaultKind, Guards, Header, Length, Links, Place, Plan,
-    PlanError, RemovedSwitch, Reseed, Stage, VERSION, check_version, is_default,
+    Cause, DECODERS, Expect, Fault, Guards, Header, Length, Links, Place, Plan, PlanError,
+    RemovedSwitch, Reseed, Stage, VERSION, check_version, is_default,
 };
 use crate::system::describe::role::FileSystem;
 use crate::system::describe::{LENGTHS, Sim};
@@ -68,7 +66,7 @@ pub struct Script {
     pub(crate) nodes: Vec<Node>,
     pub(crate) links: Links,
     pub(crate) clients: Vec<ClientNo>,
-    pub(crate) faults: Vec<Planned>,
+    pub(crate) faults: Vec<Fault>,
     pub(crate) operations: Vec<Operation>,
     pub(crate) last_operations: Vec<LastOperation>,
     #[serde(default)]
@@ -100,23 +98,6 @@ pub(crate) struct Testing {
     /// See [`Plan::has_steps_in_start`].
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) start: bool,
-}
-
-/// A [`Fault`] that may have an aim or a step.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Planned {
-    pub(crate) id: u32,
-    pub(crate) at: At,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub(crate) aim: Option<Aim>,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub(crate) step: Option<Step>,
-    /// See [`Plan::instead_of`].
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub(crate) instead_of: Option<u32>,
-    pub(crate) for_ms: u64,
-    pub(crate) what: FaultKind,
 }
 
 /// One run of a job.
@@ -235,7 +216,7 @@ impl Script {
                 return Err(format!("two operations with id {id}"));
             }
         }
-        for Planned { id, at, aim, step, what, .. } in &self.faults {
+        for Fault { id, at, aim, step, what, .. } in &self.faults {
             if aim.is_some() && step.is_some() {
                 return Err(format!("fault {id} has both an `aim` and a `step`: remove one"));
             } else if let Some(step) = step {
@@ -344,13 +325,7 @@ impl Plan for Script {
     }
 
     fn faults(&self) -> Vec<Fault<Cause>> {
-        let common = |Planned { id, at, for_ms, what, .. }| Fault {
-            id,
-            at,
-            for_ms,
-            what: Cause::Common(what),
-        };
-        self.faults.iter().cloned().map(common).collect()
+        self.faults.iter().map(|fault| fault.clone().map(Cause::Common)).collect()
     }
 
     fn reseeded(self, seed: u64) -> Self {
@@ -367,18 +342,6 @@ impl Plan for Script {
 
     fn reseeds(&self) -> Option<&[Reseed]> {
         Some(&self.reseed)
-    }
-
-    fn aim(&self, fault: u32) -> Option<Aim> {
-        self.faults.iter().find(|one| one.id == fault)?.aim
-    }
-
-    fn step(&self, fault: u32) -> Option<Step> {
-        self.faults.iter().find(|one| one.id == fault)?.step.clone()
-    }
-
-    fn instead_of(&self, fault: u32) -> Option<u32> {
-        self.faults.iter().find(|one| one.id == fault)?.instead_of
     }
 
     fn is_trial(&self) -> bool {

@@ -6,7 +6,7 @@
 //! those.
 
 use super::mix::Mix;
-use super::script::Planned;
+use crate::plan;
 use crate::plan::draw::{self, Size};
 use crate::plan::rows::Fault;
 
@@ -23,7 +23,7 @@ const SUBSTITUTES: [(u64, Fault); 4] = [
 
 impl Mix<'_> {
     /// The ids of `faults` must be their places.
-    pub(super) fn add_substitutes(&self, faults: &mut Vec<Planned>) {
+    pub(super) fn add_substitutes(&self, faults: &mut Vec<plan::Fault>) {
         let (size, mut allowed) = (Size::of(&self.stage), SUBSTITUTES.to_vec());
         allowed.retain(|(_, kind)| {
             !self.nodes(*kind).is_empty() && size.kinds_for(kind.name()).is_ok()
@@ -37,7 +37,7 @@ impl Mix<'_> {
             let (node, all) = (rng.pick(&self.nodes(kind)), self.stage.node_numbers());
             let what = draw::kind(&mut rng, &all, size.zones, kind.name(), node);
             let (id, instead_of) = (faults.len() as u32, Some(original.id));
-            faults.push(Planned { id, instead_of, what, ..original });
+            faults.push(plan::Fault { id, instead_of, what, ..original });
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::script::{JobRun, Operation, Planned, Script, Testing, kind_of};
+use super::script::{JobRun, Operation, Script, Testing, kind_of};
 use crate::dice::Dice;
 use crate::machine::{ClientNo, NodeNo};
 use crate::plan::step::Step;
@@ -92,16 +92,8 @@ impl Exploring<Script> for Sim {
     }
 
     fn with_fault(&self, plan: &Script, fault: Fault, step: Step) -> Script {
-        let (mut plan, Fault { id, at, for_ms, what }) = (plan.clone(), fault);
-        plan.faults.push(Planned {
-            id,
-            at,
-            aim: None,
-            step: Some(step),
-            instead_of: None,
-            for_ms,
-            what,
-        });
+        let mut plan = plan.clone();
+        plan.faults.push(Fault { step: Some(step), ..fault });
         plan
     }
 

@@ -2,7 +2,6 @@
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use starling_harness::internal::Aim;
 use starling_harness::plan::{Cause, Fault, Header, Plan, Reseed, Stage};
 
 use super::load::LoadPlan;
@@ -91,9 +90,5 @@ impl Plan for AnyPlan {
 
     fn reseeds(&self) -> Option<&[Reseed]> {
         self.cluster()?.reseeds()
-    }
-
-    fn aim(&self, fault: u32) -> Option<Aim> {
-        self.cluster()?.aim(fault)
     }
 }

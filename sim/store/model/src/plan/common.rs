@@ -28,15 +28,11 @@ impl common::Plan for ClusterPlan {
     }
 
     fn faults(&self) -> Vec<common::Fault<Cause>> {
-        self.faults.iter().map(PlannedFault::common).collect()
-    }
-
-    fn aim(&self, fault: u32) -> Option<starling_harness::internal::Aim> {
-        self.faults.iter().find(|planned| planned.id == fault)?.aim
+        self.faults.iter().map(for_harness).collect()
     }
 
     fn outages(&self) -> Vec<common::Fault<Cause>> {
-        self.outage_faults().iter().map(PlannedFault::common).collect()
+        self.outage_faults().iter().map(for_harness).collect()
     }
 
     fn reseeds(&self) -> Option<&[common::Reseed]> {
@@ -63,14 +59,6 @@ impl common::Plan for ClusterPlan {
     }
 }
 
-impl PlannedFault {
-    /// The same for the harness.
-    fn common(&self) -> common::Fault<Cause> {
-        common::Fault {
-            id: self.id,
-            at: self.at.clone(),
-            for_ms: self.for_ms,
-            what: self.what.cause(),
-        }
-    }
+fn for_harness(fault: &PlannedFault) -> common::Fault<Cause> {
+    fault.clone().map(|what| what.cause())
 }

@@ -157,13 +157,7 @@ mod tests {
             (vec![damaged(1)], Some(1), Contract::Disaster),
         ] {
             let mut plan = ClusterPlan::from_json(include_str!("canonical.json")).unwrap();
-            let fault = |what: &StoreFault| PlannedFault {
-                aim: None,
-                id: 0,
-                at: At::Ms(0),
-                for_ms: 1,
-                what: what.clone(),
-            };
+            let fault = |what: &StoreFault| PlannedFault::new(0, At::Ms(0), 1, what.clone());
             plan.faults = kinds.iter().map(fault).collect();
             plan.changes = vec![RingChange { copies, ..RingChange::default() }];
             plan.contract = Some(Contract::Safety);

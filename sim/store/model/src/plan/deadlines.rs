@@ -224,12 +224,8 @@ mod tests {
     /// Three nodes on links without delay, with faults from one time to another.
     fn plan(faults: &[(u64, u64, StoreFault)]) -> ClusterPlan {
         let mut plan = ClusterPlan::from_json(include_str!("canonical.json")).unwrap();
-        let fault = |(from_ms, to_ms, what): (u64, u64, _)| PlannedFault {
-            aim: None,
-            id: 0,
-            at: At::Ms(from_ms),
-            for_ms: to_ms - from_ms,
-            what,
+        let fault = |(from_ms, to_ms, what): (u64, u64, _)| {
+            PlannedFault::new(0, At::Ms(from_ms), to_ms - from_ms, what)
         };
         plan.faults = faults.iter().cloned().map(fault).collect();
         plan.links = starling_harness::plan::draw::links(crate::dice::Dice::new(1), true);

@@ -241,7 +241,7 @@ impl ClusterPlan {
             At::On(_) => for_ms,
         };
         let id = self.next_fault_id();
-        self.attempt(|plan| plan.faults.push(PlannedFault { id, at, for_ms, what, aim: None }));
+        self.attempt(|plan| plan.faults.push(PlannedFault::new(id, at, for_ms, what)));
         self.operations = operations;
     }
 
@@ -249,7 +249,7 @@ impl ClusterPlan {
     /// refused then.
     fn add_uncut(&mut self, at_ms: u64, for_ms: u64, what: impl Into<StoreFault>) {
         let (id, at, what) = (self.next_fault_id(), At::Ms(at_ms), what.into());
-        self.attempt(|plan| plan.faults.push(PlannedFault { id, at, for_ms, what, aim: None }));
+        self.attempt(|plan| plan.faults.push(PlannedFault::new(id, at, for_ms, what)));
     }
 
     fn add_suspend(&mut self, at_ms: u64, for_ms: u64, node: NodeNo) {

@@ -3,23 +3,10 @@
 use crate::events::{self, node, world};
 use crate::machine::NodeNo;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use starling_harness::internal::Aim;
-use starling_harness::plan::{self as common, At, Cause, Field};
+use starling_harness::plan::{self as common, Cause, Field};
 
-/// One fault. Faults may overlap. Where two set the same thing, the later one wins until it ends.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct PlannedFault {
-    /// The number of the fault. Removing other faults does not change it.
-    pub id: u32,
-    pub at: At,
-    /// Healing ends it earlier.
-    pub for_ms: u64,
-    pub what: StoreFault,
-    /// The step for which it waits after `at`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub aim: Option<Aim>,
-}
+/// One fault of a cluster.
+pub type PlannedFault = common::Fault<StoreFault>;
 
 /// An event that can begin a fault: any that a node notes, and some of disks and clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -174,6 +174,12 @@ impl ClusterPlan {
             if let At::On(trigger) = &fault.at {
                 Moment::try_from(trigger.event.clone())?;
             }
+            if fault.step.is_some() || fault.instead_of.is_some() {
+                let id = fault.id;
+                return Err(format!(
+                    "fault {id}: the store's plans have no `step` or `instead_of`"
+                ));
+            }
             if let Some(aim) = fault.aim {
                 aim.check(fault.id, &cause.at, self.nodes.len())?;
             }

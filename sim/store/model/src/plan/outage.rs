@@ -69,13 +69,7 @@ impl ClusterPlan {
         kinds.extend((!side.is_empty()).then_some(StoreFault::Partition { side }));
         let taken: BTreeSet<u32> = self.faults.iter().map(|fault| fault.id).collect();
         let ids = (0..).filter(|id| !taken.contains(id));
-        let fault = |(id, what)| PlannedFault {
-            id,
-            at: At::Ms(self.length.faults_ms),
-            for_ms: 0,
-            what,
-            aim: None,
-        };
+        let fault = |(id, what)| PlannedFault::new(id, At::Ms(self.length.faults_ms), 0, what);
         ids.zip(kinds).map(fault).collect()
     }
 }

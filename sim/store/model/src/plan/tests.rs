@@ -178,13 +178,13 @@ fn plans_that_cannot_run_are_refused_by_name() {
         let machine = NodeNo(1).into();
         let at = At::On(Trigger { event: "typo".to_owned(), machine, count: 1, after_us: 0 });
         let what = StoreFault::Crash { node: NodeNo(1) };
-        plan.faults = vec![PlannedFault { id: 0, at, for_ms: 1, what, aim: None }];
+        plan.faults = vec![PlannedFault::new(0, at, 1, what)];
     };
     insta::assert_snapshot!(refusal(unknown_event), @r#"plan cannot run: no event is called "typo": `cargo sim replay SEED -v` shows events"#);
     let flap = |period_ms| {
         let mut plan = plan.clone();
         let what = StoreFault::FlappingLink { from: NodeNo(1), to: NodeNo(2), period_ms };
-        plan.faults = vec![PlannedFault { id: 0, at: At::Ms(1), for_ms: 1, what, aim: None }];
+        plan.faults = vec![PlannedFault::new(0, At::Ms(1), 1, what)];
         ClusterPlan::from_json(&plan.to_json())
     };
     insta::assert_snapshot!(flap(9).unwrap_err().to_string(), @"plan cannot run: fault 0 flaps faster than every 10 ms");
@@ -213,6 +213,14 @@ fn a_plan_reads_well() {
     plan.faults.truncate(3);
     plan.clients.truncate(2);
     insta::assert_snapshot!(plan.to_json());
+}
+
+#[test]
+fn a_fault_of_the_store_has_no_substitute() {
+    let mut plan = ClusterPlan::draw(1);
+    plan.faults[0].instead_of = Some(1);
+    let error = ClusterPlan::from_json(&plan.to_json()).unwrap_err().to_string();
+    assert!(error.ends_with("the store's plans have no `step` or `instead_of`"), "{error}");
 }
 
 #[test]

@@ -11,7 +11,7 @@ const AT_MS: u64 = 5_000;
 const MARK: StoreFault = StoreFault::SlowDisk { node: NodeNo(1), factor: 1 };
 
 fn fault(id: u32, at_ms: u64, what: StoreFault) -> PlannedFault {
-    PlannedFault { id: 1_000 + id, at: At::Ms(at_ms), for_ms: 500, what, aim: None }
+    PlannedFault::new(1_000 + id, At::Ms(at_ms), 500, what)
 }
 
 fn snapshot() -> StoreFault {

@@ -44,7 +44,7 @@ pub(super) fn client_options(plan: &mut ClusterPlan, rng: &mut Die) {
 pub(super) fn short_io(plan: &mut ClusterPlan, rng: &mut Die) {
     let what = common::draw::kind(rng, &plan.node_numbers(), 1, SHORT_IO, NodeNo(1));
     let (id, for_ms) = (plan.next_fault_id(), plan.length.faults_ms);
-    plan.faults.push(PlannedFault { id, at: At::Ms(0), for_ms, what: what.into(), aim: None });
+    plan.faults.push(PlannedFault::new(id, At::Ms(0), for_ms, what.into()));
 }
 
 /// Nodes keep their default, so the sloppy requests must say that they are. Only batches change

@@ -99,10 +99,9 @@ pub(super) fn second_strikes(plan: &mut ClusterPlan, rng: &mut Die) {
 
 /// Faults that wait for any response, message or call to the disk, as those of other servers do.
 pub(super) fn aims(plan: &mut ClusterPlan, _: &mut Die) {
-    for (fault, aim) in aimed_faults(Dice::new(plan.seed), &plan.stage(), &plan.owners()) {
+    for fault in aimed_faults(Dice::new(plan.seed), &plan.stage(), &plan.owners()) {
         let id = plan.next_fault_id();
-        let planned =
-            PlannedFault { id, at: fault.at, for_ms: fault.for_ms, what: fault.what.into(), aim };
+        let planned = PlannedFault { id, ..fault.map(Into::into) };
         plan.attempt(|plan| plan.faults.push(planned));
     }
 }
