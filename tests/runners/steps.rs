@@ -136,8 +136,13 @@ const NOT_IN_PRODUCTION: &[&str] = &[
 ];
 
 /// The packages of the store. Those that are not named depend on one of these.
-const STORE: &[&str] =
-    &["starling-api", "starling-cryptography", "starling-domain", "starling-http1"];
+const STORE: &[&str] = &[
+    "starling-api",
+    "starling-cryptography",
+    "starling-domain",
+    "starling-http1",
+    "starling-lease",
+];
 
 /// Options for the crates that are no part of the workspace. They share their dependencies.
 const OUTSIDE: &str = "--config build.rustflags=['--cfg','fuzzing'] --target-dir target/outside";

@@ -55,7 +55,7 @@ impl Follow {
                 Ok(None) => {}
                 Err(error @ Error::Unavailable { .. }) => {
                     (self.on_error)(&error);
-                    tokio::time::sleep(crate::lock::PAUSE).await;
+                    tokio::time::sleep(starling_lease::PAUSE).await;
                 }
                 Err(error) => return Err(error),
             }

@@ -1,26 +1,18 @@
 //! A lock: a lease in a linearizable bucket that renews itself.
 //!
-//! All clients and `starling lock` follow one protocol, which node/docs/locks.md describes.
+//! `starling-lease` has the protocol. This module sends its requests, and renews in a task.
 
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use starling_lease::{
+    Held, Holder, Lease, LockKey, NOT_RENEWED, Renewal, TAKEN_AWAY, TTL_MAX_S, Terms, Trouble,
+};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::{Bucket, Error, RawEntry, arguments, refused};
-
-/// Longest lease. A holder that dies blocks the others for so long.
-const TTL_MAX_S: u64 = 24 * 3600;
-
-/// The least time for a request, however little of the wait is left.
-const REQUEST_MIN: Duration = Duration::from_secs(1);
-
-/// Pause after a request that failed.
-pub(crate) const PAUSE: Duration = Duration::from_millis(50);
-
-const NOT_RENEWED: &str = "no renewal succeeded in time";
 
 /// Options of [`Bucket::lock`].
 #[derive(Clone, Debug)]
@@ -49,23 +41,13 @@ struct Term {
 }
 
 /// The requests for the key of a lock. A random id tells this holder's value from all others.
-struct Lease {
+struct Requests {
     bucket: Bucket,
     key: String,
     ttl: Duration,
     value: Value,
-    /// When the wait for the lease ends, also in an outage.
-    give_up_at: Option<Instant>,
-}
-
-/// What a contender knows of the key.
-enum Known {
-    Nothing,
-    Free,
-    /// It has this contender's value, with this ETag.
-    Own(String),
-    /// It has another value, with this context.
-    Taken(String),
+    /// The zero of the lease's clock.
+    origin: Instant,
 }
 
 impl Default for LockOptions {
@@ -103,44 +85,14 @@ impl Bucket {
     /// [`Error::Refused`] if the bucket is not linearizable. [`Error::Unavailable`] if the wait
     /// ends in an outage.
     pub async fn lock(&self, key: &str, options: LockOptions) -> Result<Option<Lock>, Error> {
-        let (mut lease, began) = (Lease::new(self, key, &options)?, Instant::now());
-        // Without a wait for other holders, a failover gets the time of any other call.
-        let limit =
-            if options.wait.is_zero() { self.nodes.timeout } else { options.wait.max(REQUEST_MIN) };
-        lease.give_up_at = began.checked_add(limit);
-        // One node that hangs must not use up the wait.
-        let mut may_fail_over = self.nodes.are_several();
-        // A short wait reads first, since it can give a read up at once.
-        let mut known = if limit < self.nodes.timeout { Known::Nothing } else { Known::Free };
-        loop {
-            let (left, sent_at) = (options.wait.saturating_sub(began.elapsed()), Instant::now());
-            let next = match known {
-                Known::Nothing => lease.read().await,
-                Known::Taken(_) if left.is_zero() => return Ok(None),
-                Known::Taken(context) => lease.next_after(context, left).await,
-                Known::Free | Known::Own(_) => match lease.start(known).await {
-                    Ok(Some(etag)) if Instant::now() < lease.renew_at(sent_at) => {
-                        return Lock::new(Lease { give_up_at: None, ..lease }, etag, sent_at)
-                            .map(Some);
-                    }
-                    written => written.map(|_| Known::Nothing),
-                },
-            };
-            if let Err(Error::Unavailable { outcome_unknown: true, .. }) = next {
-                // To give up now could leave the lock taken by nobody.
-                let settled_at = began + began.elapsed().min(options.wait) + self.nodes.timeout;
-                lease.give_up_at = lease.give_up_at.map(|at| at.max(settled_at));
-            }
-            let has_time = lease.give_up_at.is_none_or(|at| Instant::now() < at);
-            known = match next {
-                Err(Error::Unavailable { .. }) if has_time || may_fail_over => {
-                    may_fail_over = false;
-                    sleep(PAUSE).await;
-                    Known::Nothing
-                }
-                next => next?,
-            };
-        }
+        let terms = Terms {
+            ttl: options.ttl,
+            timeout: self.nodes.timeout,
+            has_other_nodes: self.nodes.are_several(),
+        };
+        let lease = Lease::new(Requests::new(self, key, &options)?, terms);
+        let held = lease.acquire(options.wait, |_| {}).await?;
+        held.map(|held| Lock::new(lease, held)).transpose()
     }
 }
 
@@ -176,18 +128,19 @@ impl Lock {
         self.task.await.unwrap_or(true) && was_held
     }
 
-    fn new(lease: Lease, mut etag: String, sent_at: Instant) -> Result<Self, Error> {
-        let token = arguments::etag(&etag)?;
-        let first = Term { lost_at: lease.lost_at(sent_at), cause: NOT_RENEWED.to_owned() };
-        let ((terms, term), (holder, mut released)) = (watch::channel(first), oneshot::channel());
+    fn new(lease: Lease<Requests>, mut held: Held<String>) -> Result<Self, Error> {
+        let token = arguments::etag(&held.etag)?;
+        let lost_at = lease.key().origin + held.lost_at;
+        let (terms, term) = watch::channel(Term { lost_at, cause: NOT_RENEWED.to_owned() });
+        let (holder, mut released) = oneshot::channel();
         let task = tokio::spawn(async move {
             tokio::select! {
                 biased;
                 _ = &mut released => {}
                 // A lost lease may still be running, and the holder needs that time to stop.
-                () = lease.keep(&mut etag, sent_at, &terms) => released.await.unwrap_or_default(),
+                () = keep(&lease, &mut held, &terms) => released.await.unwrap_or_default(),
             }
-            lease.remove(etag).await
+            lease.release(held).await.unwrap_or(true)
         });
         Ok(Self { token, term, holder, task })
     }
@@ -199,10 +152,10 @@ impl Term {
     }
 }
 
-impl Lease {
+impl Requests {
     fn new(bucket: &Bucket, key: &str, options: &LockOptions) -> Result<Self, Error> {
         let (ttl, ttl_s) = (options.ttl, arguments::exact_ttl(options.ttl)?);
-        if ttl_s > TTL_MAX_S {
+        if ttl_s > u64::from(TTL_MAX_S) {
             let cause = format!("ttl={ttl_s} is too long for a lock, which renews itself");
             return Err(refused("bad-parameter", &format!("{cause}: give at most {TTL_MAX_S}")));
         }
@@ -216,138 +169,97 @@ impl Lease {
             key: key.to_owned(),
             ttl,
             value,
-            give_up_at: None,
+            origin: Instant::now(),
         })
     }
 
-    fn renew_at(&self, sent_at: Instant) -> Instant {
-        sent_at + self.ttl / 4
-    }
-
-    /// The rest of the TTL is for clock skew, and to stop.
-    fn lost_at(&self, sent_at: Instant) -> Instant {
-        sent_at + self.ttl / 4 * 3
-    }
-
-    /// The time for a request from `start` on. It lets a renewal outlast a node that hangs.
-    fn request_time(&self, start: Instant) -> Duration {
-        let left = self.give_up_at.map_or(Duration::MAX, |at| at.saturating_duration_since(start));
-        (self.ttl / 5).min(self.bucket.nodes.timeout).min(left.max(REQUEST_MIN))
-    }
-
-    fn deadline(&self) -> Instant {
-        Instant::now() + self.request_time(Instant::now())
-    }
-
-    /// Starts the lease, and returns its ETag. If a create has worked unnoticed, a renewal gives it
-    /// a known start.
-    async fn start(&self, known: Known) -> Result<Option<String>, Error> {
-        if let Known::Own(etag) = known {
-            return self.prolong(&etag).await;
+    fn holder(&self, found: RawEntry) -> Result<Holder<Self>, Error> {
+        let Some(text) = found.values.first() else { return Ok(Holder::Nobody) };
+        let Some(etag) = found.etag else { return Err(not_linearizable(&self.key)) };
+        let value: Value = serde_json::from_str(text.get()).unwrap_or_default();
+        if value["lock"] == self.value["lock"] {
+            return Ok(Holder::Own(etag));
         }
-        match self.bucket.create_by(&self.key, &self.value, self.deadline()).await? {
+        if found.expires_at.is_none() {
+            let cause = "has a value that never expires: delete it, or lock another key";
+            return Ok(Holder::NoLease(refused("not-a-lock", &format!("{} {cause}", self.key))));
+        }
+        Ok(Holder::Other(found.context))
+    }
+}
+
+impl LockKey for Requests {
+    type Etag = String;
+    /// The causal context of the value.
+    type Other = String;
+    type Error = Error;
+
+    fn now(&self) -> Duration {
+        self.origin.elapsed()
+    }
+
+    async fn sleep(&self, time: Duration) {
+        sleep(time).await;
+    }
+
+    fn trouble(error: &Error) -> Trouble {
+        let Error::Unavailable { outcome_unknown, .. } = error else { return Trouble::Refusal };
+        if *outcome_unknown { Trouble::UnknownOutcome } else { Trouble::Outage }
+    }
+
+    async fn create(&self, timeout: Duration) -> Result<Option<String>, Error> {
+        match self.bucket.create_by(&self.key, &self.value, Instant::now() + timeout).await? {
             Some(etag) if etag.is_empty() => Err(not_linearizable("the response")),
             created => Ok(created),
         }
     }
 
-    async fn prolong(&self, etag: &str) -> Result<Option<String>, Error> {
-        self.bucket.prolong_if(&self.key, etag, self.ttl.as_secs(), self.deadline()).await
+    async fn prolong(&self, etag: &String, timeout: Duration) -> Result<Option<String>, Error> {
+        self.bucket.prolong_if(&self.key, etag, self.ttl.as_secs(), Instant::now() + timeout).await
     }
 
-    async fn read(&self) -> Result<Known, Error> {
-        self.classify(self.bucket.read(&self.key, "", self.deadline()).await?)
+    async fn read(&self, timeout: Duration) -> Result<Holder<Self>, Error> {
+        self.holder(self.bucket.read(&self.key, "", Instant::now() + timeout).await?)
     }
 
-    /// Waits a while for its turn, and returns what the key holds then.
-    async fn next_after(&self, context: String, wait: Duration) -> Result<Known, Error> {
-        let timeout = self.request_time(self.bucket.nodes.deadline());
-        let found = self.bucket.poll(&self.key, &context, wait, timeout, Some("turn")).await?;
-        found.map_or(Ok(Known::Taken(context)), |found| self.classify(found))
-    }
-
-    fn classify(&self, found: RawEntry) -> Result<Known, Error> {
-        if found.values.is_empty() {
-            Ok(Known::Free)
-        } else if let Some(etag) = self.own_etag(&found) {
-            Ok(Known::Own(etag))
-        } else if found.etag.is_none() {
-            Err(not_linearizable(&self.key))
-        } else if found.expires_at.is_none() {
-            let cause = "has a value that never expires: delete it, or lock another key";
-            Err(refused("not-a-lock", &format!("{} {cause}", self.key)))
-        } else {
-            Ok(Known::Taken(found.context))
+    async fn await_turn(
+        &self,
+        context: String,
+        wait: Duration,
+        timeout: Duration,
+    ) -> Result<Holder<Self>, Error> {
+        match self.bucket.poll(&self.key, &context, wait, timeout, Some("turn")).await? {
+            Some(found) => self.holder(found),
+            None => Ok(Holder::Other(context)),
         }
     }
 
-    fn own_etag(&self, found: &RawEntry) -> Option<String> {
-        let value: Value = serde_json::from_str(found.values.first()?.get()).ok()?;
-        found.etag.clone().filter(|_| value["lock"] == self.value["lock"])
+    async fn delete(&self, etag: &String, timeout: Duration) -> Result<bool, Error> {
+        self.bucket.delete_if(&self.key, etag, Instant::now() + timeout).await
     }
+}
 
-    async fn read_own_etag(&self) -> Result<Option<String>, Error> {
-        Ok(self.own_etag(&self.bucket.read(&self.key, "", self.deadline()).await?))
-    }
-
-    /// Renews the lease until it is lost.
-    async fn keep(&self, etag: &mut String, sent_at: Instant, terms: &watch::Sender<Term>) {
-        let change = |lost_at: Option<Instant>, cause: String| {
-            terms.send_modify(|term| {
-                if term.is_running() {
-                    *term = Term { lost_at: lost_at.unwrap_or(term.lost_at), cause };
-                }
-            });
+/// Renews the lease until it is lost.
+async fn keep(lease: &Lease<Requests>, held: &mut Held<String>, terms: &watch::Sender<Term>) {
+    loop {
+        lease.await_renewal(held).await;
+        if !terms.borrow().is_running() {
+            return;
+        }
+        let sent_at = Instant::now();
+        let renewal = lease.renew(held).await;
+        let lost_at = lease.key().origin + held.lost_at;
+        let next = match renewal {
+            Renewal::Outdated => continue,
+            Renewal::Done => Term { lost_at, cause: NOT_RENEWED.to_owned() },
+            Renewal::Failed(error) => Term { lost_at, cause: format!("{NOT_RENEWED}: {error}") },
+            Renewal::TakenAway => Term { lost_at: sent_at, cause: TAKEN_AWAY.to_owned() },
         };
-        let mut due = self.renew_at(sent_at);
-        loop {
-            sleep_until(due).await;
-            if !terms.borrow().is_running() {
-                return;
+        terms.send_modify(|term| {
+            if term.is_running() {
+                *term = next;
             }
-            let sent_at = Instant::now();
-            let own = match self.prolong(etag).await {
-                Ok(Some(renewed)) => {
-                    change(Some(self.lost_at(sent_at)), NOT_RENEWED.to_owned());
-                    due = self.renew_at(sent_at);
-                    Ok(Some(renewed))
-                }
-                // An earlier renewal, whose response was lost, may have changed the ETag.
-                Ok(None) => self.read_own_etag().await,
-                Err(error) => Err(error),
-            };
-            match own {
-                Ok(Some(own)) => *etag = own,
-                Ok(None) => change(Some(sent_at), "its key was deleted or replaced".to_owned()),
-                Err(error) => {
-                    change(None, format!("{NOT_RENEWED}: {error}"));
-                    due = Instant::now() + PAUSE;
-                }
-            }
-        }
-    }
-
-    /// Deletes the key if it has this holder's value. False: that was gone already.
-    async fn remove(&self, mut etag: String) -> bool {
-        let give_up_at = Instant::now() + self.ttl.min(self.bucket.nodes.timeout);
-        let mut may_have_deleted = false;
-        while Instant::now() < give_up_at {
-            let own = match self.bucket.delete_if(&self.key, &etag, self.deadline()).await {
-                Ok(true) => break,
-                Ok(false) => self.read_own_etag().await,
-                Err(error) => Err(error),
-            };
-            match own {
-                Ok(Some(own)) => etag = own,
-                Ok(None) => return may_have_deleted,
-                Err(Error::Unavailable { outcome_unknown, .. }) => {
-                    may_have_deleted |= outcome_unknown;
-                    sleep(PAUSE).await;
-                }
-                Err(_) => break,
-            }
-        }
-        true
+        });
     }
 }
 
