@@ -19,12 +19,13 @@ use super::backup::jobs::Jobs;
 use super::backup::manifest::Manifest;
 use super::backup::nodes::{self, Nodes, Options};
 use super::backup::policies::Policy;
-use super::backup::{Defects, lock, not_whole, with_advice};
+use super::backup::{Defects, not_whole, with_advice};
 use super::bulk::{Line, Sender};
 use super::{Exit, Failure, note};
 use crate::domain::key::{Key, Printable};
 use crate::http::batch::OPERATIONS_MAX;
 use crate::http::import::PATH;
+use crate::runtime::sync::lock;
 use report::{Mode, Report};
 
 /// Bytes of a batch. A longer line is sent alone.

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use serde::Deserialize;
 
-use super::lock;
 use crate::cli::export::{PATIENCE, PAUSE};
 use crate::cli::node_url::{NodeUrl, ask, failure};
 use crate::cli::{Exit, Failure, block_on};
@@ -16,6 +15,7 @@ use crate::client::{Request, Response};
 use crate::domain::key::Printable;
 use crate::domain::quorum::Level;
 use crate::http::export::{ClusterIdentity, RANGES};
+use crate::runtime::sync::lock;
 
 /// Time for one response. A node responds sooner, unless it is paused.
 const TIMEOUT: Duration = Duration::from_secs(61);

@@ -11,13 +11,13 @@ use serde_json::json;
 use super::{Args, Mode, key_of};
 use crate::cli::backup::files::DataFile;
 use crate::cli::backup::jobs::Jobs;
-use crate::cli::backup::lock;
 use crate::cli::backup::nodes::{self, Nodes};
 use crate::cli::backup::policies::{self, DEFAULT, Policy};
 use crate::cli::list::Page;
 use crate::cli::{Exit, Failure, note, print};
 use crate::client::{Request, bucket_target};
 use crate::domain::key::Printable;
+use crate::runtime::sync::lock;
 
 /// Checks the cluster's policies against those of the backup, `saved`, and creates the missing ones
 /// unless the command writes nothing. Returns how many were missing.
