@@ -34,8 +34,8 @@ fn a_hint_is_stored_delivered_and_dropped(story: &mut Story) {
           n1 -> n4: KeepHint
           n1 -> n2: Replicate
           n4 keeps a hint of cart/40 for n3
-          n4 -> n1: Stored
           n2 -> n1: Stored
+          n4 -> n1: Stored
         => acks: 3, of fallbacks: 1
         power off n4
         restart n4

@@ -36,11 +36,11 @@ fn a_replica_is_copied_and_then_handed_over(story: &mut Story) {
           n1 -> n3: TakeOver
           n2 -> n3: TakeOver
           n3 -> n1: Reply
+          n3 -> n2: Reply
         inject: `TakeOver` from n4 to n3 comes late
           n4 -> n3: TakeOver
         n4 sends `TakeOver` to n3
         put eggs at n1, quorum 3
-          n3 -> n2: Reply
         => acks: 3
         end: `TakeOver` from n4 to n3 comes late
           n3 -> n4: Reply

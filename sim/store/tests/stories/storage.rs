@@ -29,8 +29,8 @@ fn an_acked_write_survives_a_power_loss(story: &mut Story) {
         power off n
         restart n
           n1 has read its log; records: 1
-          n2 has read its log; records: 1
           n3 has read its log; records: 1
+          n2 has read its log; records: 1
 
         With ack-before-sync, the check durability/sync-before-ack fails.
         ");

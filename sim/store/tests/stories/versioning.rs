@@ -66,10 +66,10 @@ fn replicas_converge_after_a_partition(story: &mut Story) {
         => acks: 1
         heal
           n1 -> n3: DeliverHint
-          n3 -> n1: Stored
           n3 -> n1: DeliverHint
-          n1 -> n3: Stored
           n3 -> n2: DeliverHint
+          n1 -> n3: Stored
+          n3 -> n1: Stored
           n2 -> n3: Stored
         n1 stores eggs and milk
         n2 stores eggs and milk

@@ -88,10 +88,10 @@ fn a_write_is_never_forwarded_twice(story: &mut Story) {
           n4 -> n1: Write
           n1 -> n4: Written
         inject: the connection from n4 to n1 is reset after `Write` took effect
-          n4 -> n2: FindWrite
           n4 -> n3: FindWrite
-          n2 -> n4: Found
+          n4 -> n2: FindWrite
           n3 -> n4: Found
+          n2 -> n4: Found
         => acks: 2
 
         With lost-write-is-forwarded-again, the story fails.
