@@ -417,6 +417,7 @@ async fn insist(
 ) -> u64 {
     let mut change = change.clone();
     let mut refused_up = 0;
+    let mut was_refused = false;
     // Since when `--lost` has been possible.
     let mut possible_ns = starling_world::now();
     for address in nodes.iter().cycle() {
@@ -429,7 +430,12 @@ async fn insist(
                 if why.lacks_spare || needs_a_voter(&change, &why, &voters) {
                     possible_ns = starling_world::now();
                 }
-                lock(state).heard = format!("{address} said: {why}");
+                // A refusal says more than a later failure to reach some node.
+                let is_refusal = !why.codes.is_empty();
+                if is_refusal || !was_refused {
+                    lock(state).heard = format!("{address} said: {why}");
+                }
+                was_refused |= is_refusal;
             }
         }
         let now_ns = starling_world::now();
