@@ -2,9 +2,11 @@
 
 use starling_harness::plan::Plan as _;
 use starling_harness::report::Verdict;
+use starling_harness::subject::Subject as _;
 
 use super::*;
 use crate::plan::any::AnyPlan;
+use crate::subject::Store;
 
 const ALL: [Protocol; 3] = [Protocol::Gossip, Protocol::Handoff, Protocol::AntiEntropy];
 
@@ -74,7 +76,7 @@ fn an_impossible_plan_is_refused_by_name() {
         (r#""protocol":"gossip","members":3,"#, "trailing comma"),
     ] {
         let text = format!(r#"{{"version":1,"seed":1,"episodes":[1],{fields}}}"#);
-        let error = AnyPlan::from_json(&text).unwrap_err().to_string();
+        let error = Store::default().read(&text).unwrap_err().to_string();
         assert!(error.contains(expected), "{fields}: {error}");
     }
 }

@@ -95,7 +95,7 @@ fn a_repair_is_exempt_only_for_its_own_replica_and_link() {
     assert_eq!(judge(faulty(stale(), Effect::Down, 2, 11_000)), FAILS);
     assert_eq!(judge(noting(stale(), &[Noted::KeptWriteRefused(0)])), FAILS, "n1 refused it");
     let mut full = noting(stale(), &[Noted::KeptWriteRefused(0)]);
-    full.notes[0].node = NodeNo(2);
+    full.notes[1].node = NodeNo(2);
     assert_eq!(judge(full), "limit-reached");
     for (to, expected) in [(2, "link-fault"), (3, FAILS)] {
         let mut cut = stale();

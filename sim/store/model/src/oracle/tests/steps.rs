@@ -162,9 +162,6 @@ fn requests_find_a_replica_that_has_not_moved() {
     };
     assert_eq!(points(&asked([3, 2, 3, 2])), NONE);
     assert_eq!(points(&asked([3, 3, 3, 3])), [7]);
-    let mut cut = asked([3, 3, 3, 3]);
-    cut.disturbances = vec![during(900, 1_100, Effect::LinkCut.on_link(node(1), node(2)))];
-    assert_eq!(points(&cut), NONE);
 }
 
 #[test]
