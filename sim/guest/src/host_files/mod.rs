@@ -14,7 +14,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, OnceLock};
 
-use starling_world::sync::lock;
+use starling_harness::internal::lock;
 
 use serde::{Deserialize, Serialize};
 
