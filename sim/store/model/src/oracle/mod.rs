@@ -62,7 +62,7 @@ mod tests;
 pub use invariant::Invariant;
 pub use ledger::{Check, Ledger, Violation};
 pub use story::{answer, request};
-pub(crate) use wellformed::Malformed;
+pub use wellformed::Malformed;
 
 use agreement::{neighbor, policies, ring_change};
 use availability::{backlog, crowd, may_stop, patch, refusals, waiting};
