@@ -209,7 +209,8 @@ async fn supervise(
 ) -> Result<u8, String> {
     let is_gone = |error| format!("the guard of the command has failed: {error}");
     loop {
-        let (code, lost_at) = (guard.exit_code().map_err(is_gone)?, term.lost_at.get());
+        let code = guard.exit_code().map_err(is_gone)?;
+        let lost_at = term.lost_at.get();
         if lost_at != told.get() {
             guard.send(Order::RunUntil(lost_at)).map_err(is_gone)?;
         }

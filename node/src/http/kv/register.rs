@@ -113,7 +113,8 @@ pub(super) async fn write(
     let majority = app.coordinator.majority();
     match outcome {
         Outcome::Written(version) => {
-            let (token, etag) = (token(key, version), super::answer::etag_field(version));
+            let token = token(key, version);
+            let etag = super::answer::etag_field(version);
             let acks = format!(r#""required":{majority},"received":{majority},"hinted":0"#);
             let body = format!(r#"{{"context":"{token}"{etag},"acks":{{{acks}}},"siblings":1}}"#);
             Ok(Answer { content: Shown::Written(body), token, version })

@@ -81,7 +81,8 @@ fn missed<'a>(
     wait: &Wait,
 ) -> Option<(&'a Missed, &'a [Note])> {
     let Awaited::Handoff(at) = wait.what else { return None };
-    let (write, notes) = (&core.missed[at], &evidence.notes);
+    let write = &core.missed[at];
+    let notes = &evidence.notes;
     Some((write, &notes[notes.partition_point(|note| note.at_ns < write.from_ns)..]))
 }
 

@@ -220,7 +220,8 @@ impl Reader {
                 let shallow = Event { kind: node::ExchangeShallow::NAME, ..*event };
                 let with = self.words.nodes.get(&with.0).filter(|_| self.shallow != Some(shallow));
                 let Some(&with) = with else { return Vec::new() };
-                let (shift, partition) = (64 - self.partition_bits, u64::from(partition));
+                let shift = 64 - self.partition_bits;
+                let partition = u64::from(partition);
                 let is_inside = |token: u64| token.checked_shr(shift).unwrap_or(0) == partition;
                 return self.keys(is_inside).map(|key| Noted::KeyCompared { key, with }).collect();
             },
