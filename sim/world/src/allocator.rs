@@ -16,8 +16,8 @@ use crate::sync::lock;
 
 /// Sizes of small blocks are multiples of this, and so are their addresses.
 const GRAIN: usize = 16;
-/// The number of sizes, so the largest small block has 1 KiB.
-const CLASSES: usize = 64;
+/// The number of sizes, so the largest small block has 8 KiB, as a buffer of hyper does.
+const CLASSES: usize = 512;
 /// Small blocks are cut from chunks of this layout.
 const CHUNK: Layout = match Layout::from_size_align(256 << 10, GRAIN) {
     Ok(layout) => layout,
@@ -103,6 +103,7 @@ impl Heap {
         unsafe { block.cast::<*mut u8>().write(self.free[class].replace(block)) };
     }
 
+    #[cold]
     fn cut(&self, class: usize) -> *mut u8 {
         let (size, (mut start, mut length)) = ((class + 1) * GRAIN, self.rest.get());
         if start.is_null() && self.inherit() {
@@ -151,8 +152,10 @@ fn class_of(size: usize, layout: Layout) -> Option<usize> {
 
 // SAFETY: a block's class follows from its layout, which the caller repeats when it frees it. So
 // each block returns to where it came from. Nothing here allocates or unwinds.
+//
+// The methods are not `#[inline]`. The program's own crate is less optimized than this one, and
+// would make three calls to reach the thread's heap.
 unsafe impl GlobalAlloc for Allocator {
-    #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         match class_of(layout.size(), layout) {
             Some(class) => HEAP.with(|heap| heap.take(class)),
@@ -161,7 +164,6 @@ unsafe impl GlobalAlloc for Allocator {
         }
     }
 
-    #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         // SAFETY: the caller got `block` from `alloc` with this layout.
         unsafe {
@@ -214,7 +216,7 @@ mod tests {
     fn blocks_keep_their_bytes_while_others_come_grow_and_go() {
         let mut blocks: Vec<(*mut u8, Layout, u8)> = Vec::new();
         for turn in 0..20_000_usize {
-            let (size, mark) = (1 + turn * 7_919 % 1_500, turn as u8);
+            let (size, mark) = (1 + turn * 7_919 % 12_000, turn as u8);
             // SAFETY: each block is used with its own layout, and freed once.
             unsafe {
                 let layout = Layout::from_size_align(size, 1 << (turn % 7)).unwrap();

@@ -67,6 +67,8 @@ pub mod process;
 #[cfg(madsim)]
 pub mod pulse;
 #[cfg(madsim)]
+mod queue;
+#[cfg(madsim)]
 pub mod rare;
 #[cfg(madsim)]
 pub mod reseed;

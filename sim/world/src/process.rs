@@ -37,6 +37,11 @@ pub fn current() -> ProcessId {
     world::with(|w| w.current())
 }
 
+/// Returns the time of the run and the [`current`] process; `None` outside of a run.
+pub fn moment() -> Option<(u64, ProcessId)> {
+    world::try_with(|w| (w.now(), w.current()))
+}
+
 /// Runs `act` for the current process. Never returns if the process is dead, as its task will end.
 pub(crate) async fn when_alive<R>(act: impl FnOnce(&mut World, ProcessId) -> R) -> R {
     match world::with(|w| w.current_alive().map(|process| act(w, process))) {
@@ -48,7 +53,15 @@ pub(crate) async fn when_alive<R>(act: impl FnOnce(&mut World, ProcessId) -> R) 
 impl World {
     pub(crate) fn current(&self) -> ProcessId {
         let node = madsim::plugin::node();
-        self.processes.get(&node).copied().unwrap_or(ProcessId::HARNESS)
+        if let Some((last_node, process)) = self.last_process.get()
+            && last_node == node
+        {
+            return process;
+        }
+        // A node is in the map before it has a task, and stays there.
+        let process = self.processes.get(&node).copied().unwrap_or(ProcessId::HARNESS);
+        self.last_process.set(Some((node, process)));
+        process
     }
 
     /// False once `process` was killed, exited or lost power. Always true for the harness.

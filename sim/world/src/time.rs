@@ -159,8 +159,8 @@ pub async fn timeout_at<F: Future>(deadline: Instant, future: F) -> Result<F::Ou
 
 pub(crate) struct Timer {
     waker: Waker,
-    place: Place,
-    fired: bool,
+    /// `None` once it has fired.
+    place: Option<Place>,
     is_of_harness: bool,
 }
 
@@ -184,7 +184,7 @@ impl Future for Sleep {
             let process = w.current();
             if let Some(id) = self.timer {
                 let timer = w.timers.get_mut(id).expect("a timer exists as long as its sleep");
-                if !timer.fired {
+                if timer.place.is_some() {
                     if !timer.waker.will_wake(cx.waker()) {
                         timer.waker = cx.waker().clone();
                     }
@@ -208,9 +208,9 @@ impl Drop for Sleep {
         if let Some(id) = self.timer {
             world::try_with(|w| {
                 if let Some(timer) = w.timers.remove(id)
-                    && !timer.fired
+                    && let Some(place) = timer.place
                 {
-                    w.cancel(timer.place);
+                    w.cancel(place);
                 }
             });
         }
@@ -242,12 +242,11 @@ impl World {
         let waker = cx.waker().clone();
         let id = self.timers.insert(Timer {
             waker,
-            place: (0, 0),
-            fired: false,
+            place: None,
             is_of_harness: process == ProcessId::HARNESS,
         });
         let place = self.schedule(at_ns, Scheduled::Timer(id));
-        self.timers.get_mut(id).expect("just inserted").place = place;
+        self.timers.get_mut(id).expect("just inserted").place = Some(place);
         id
     }
 
@@ -255,7 +254,7 @@ impl World {
         if let Some(timer) = self.timers.get_mut(id)
             && !(self.stop.has_come && timer.is_of_harness)
         {
-            timer.fired = true;
+            timer.place = None;
             self.wake.push(timer.waker.clone());
         }
     }

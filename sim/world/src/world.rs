@@ -7,8 +7,8 @@
 //! The world is borrowed only during one call of `with`. That call collects wakers in `wake` and
 //! calls them after the borrow has ended.
 
-use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
@@ -26,6 +26,7 @@ use crate::machine::Machine;
 use crate::net::kernel::{Net, NetEvent};
 use crate::post_mortem::Stop;
 use crate::process::ProcessId;
+use crate::queue::Queue;
 use crate::slab::{Id, Slab};
 use crate::time::Timer;
 use crate::trace::{Hook, Keep, Trace};
@@ -211,10 +212,17 @@ pub(crate) fn try_with<R>(access: impl FnOnce(&mut World) -> R) -> Option<R> {
 #[inline(never)]
 fn wake_and_run_hooks() {
     let take = |world: &mut World| (std::mem::take(&mut world.wake), world.due_hooks());
-    let (wake, hooks) = WORLD.with_borrow_mut(|world| world.as_mut().map(take)).unwrap_or_default();
-    for waker in wake {
+    let taken = WORLD.with_borrow_mut(|world| world.as_mut().map(take));
+    let Some((mut wake, hooks)) = taken else { return };
+    for waker in wake.drain(..) {
         waker.wake();
     }
+    // The next call needs no allocation. A waker may have called the world, which has woken all.
+    WORLD.with_borrow_mut(|world| {
+        if let Some(world) = world {
+            world.wake = wake;
+        }
+    });
     for hook in hooks {
         (hook.action)();
     }
@@ -226,9 +234,9 @@ pub(crate) struct World {
     pub(crate) wall_start_ms: u64,
     pub(crate) madsim: Handle,
     clock: TimeHandle,
-    queue: BTreeMap<(u64, u64), Scheduled>,
-    scheduled: u64,
-    armed: BTreeSet<u64>,
+    queue: Queue<Scheduled>,
+    /// The times of madsim's pending timers. Each is earlier than those before it.
+    armed: Vec<u64>,
     /// Waker of the driver. Set when the driver first runs; no timer is started before.
     driver: Option<Waker>,
     driver_turns: u64,
@@ -237,6 +245,8 @@ pub(crate) struct World {
     pub(crate) machines: Vec<Machine>,
     pub(crate) volumes: Vec<crate::volume::Volume>,
     pub(crate) processes: BTreeMap<NodeId, ProcessId>,
+    /// The one that was looked up last. A task calls the world many times in a row.
+    pub(crate) last_process: Cell<Option<(NodeId, ProcessId)>>,
     pub(crate) timers: Slab<Timer>,
     pub(crate) links: Links,
     pub(crate) net: Net,
@@ -263,7 +273,7 @@ pub(crate) enum Scheduled {
 }
 
 /// The position of a scheduled step in the queue.
-pub(crate) type Place = (u64, u64);
+pub(crate) type Place = Id<Scheduled>;
 
 impl World {
     fn new(config: Config) -> Self {
@@ -272,15 +282,15 @@ impl World {
             wall_start_ms: config.wall_start_ms,
             madsim: Handle::current(),
             clock: TimeHandle::current(),
-            queue: BTreeMap::new(),
-            scheduled: 0,
-            armed: BTreeSet::new(),
+            queue: Queue::new(),
+            armed: Vec::new(),
             driver: None,
             driver_turns: 0,
             wake: Vec::new(),
             machines: vec![Machine::harness()],
             volumes: Vec::new(),
             processes: BTreeMap::new(),
+            last_process: Cell::new(None),
             timers: Slab::new(),
             links: Links::new(config.seed),
             net: Net::new(config.seed),
@@ -304,15 +314,13 @@ impl World {
 
     /// Schedules `what` at simulated time `at_ns`, or at once if that has passed.
     pub(crate) fn schedule(&mut self, at_ns: u64, what: Scheduled) -> Place {
-        self.scheduled += 1;
-        let place = (at_ns, self.scheduled);
-        self.queue.insert(place, what);
+        let place = self.queue.add(at_ns, what);
         self.arm(at_ns);
         place
     }
 
     pub(crate) fn cancel(&mut self, place: Place) {
-        self.queue.remove(&place);
+        self.queue.cancel(place);
     }
 
     #[cfg(test)]
@@ -322,7 +330,7 @@ impl World {
 
     /// Makes sure that the driver runs at `at_ns` or earlier.
     fn arm(&mut self, at_ns: u64) {
-        if self.armed.first().is_some_and(|first| *first <= at_ns) {
+        if self.armed.last().is_some_and(|first| *first <= at_ns) {
             return;
         }
         let Some(driver) = &self.driver else { return };
@@ -333,9 +341,7 @@ impl World {
         let mut sleep = Pin::new(&mut sleep);
         sleep.as_mut().reset(instant);
         match sleep.poll(&mut Context::from_waker(driver)) {
-            Poll::Pending => {
-                self.armed.insert(at_ns);
-            }
+            Poll::Pending => self.armed.push(at_ns),
             Poll::Ready(()) => self.wake.push(driver.clone()),
         }
     }
@@ -351,16 +357,16 @@ impl World {
         }
         crate::pulse::beat(now);
         crate::spin::watchdog::note_time(now);
-        while self.armed.first().is_some_and(|at_ns| *at_ns <= now) {
-            self.armed.pop_first();
+        while self.armed.last().is_some_and(|at_ns| *at_ns <= now) {
+            self.armed.pop();
         }
-        while let Some(due) = self.queue.first_entry().filter(|entry| entry.key().0 <= now) {
-            match due.remove() {
+        while let Some(due) = self.queue.take_due(now) {
+            match due {
                 Scheduled::Timer(id) => self.timer_fired(id),
                 Scheduled::Net(event) => self.net_event(event),
             }
         }
-        if let Some((at_ns, _)) = self.queue.first_key_value().map(|(place, _)| *place) {
+        if let Some(at_ns) = self.queue.first_ns() {
             self.arm(at_ns);
         }
         self.driver_turns += 1;

@@ -147,6 +147,15 @@ pub fn dump(machine: MachineId, path: impl AsRef<Path>) -> Vec<DumpEntry> {
     on(machine, |disk| disk.dump(path.as_ref()))
 }
 
+/// The same for the entries whose paths `is_wanted` accepts. It must not call the world.
+pub fn dump_where(
+    machine: MachineId,
+    path: impl AsRef<Path>,
+    is_wanted: impl Fn(&Path) -> bool,
+) -> Vec<DumpEntry> {
+    on(machine, |disk| disk.dump_where(path.as_ref(), &is_wanted))
+}
+
 /// Returns the changes that a power failure could lose now, in the order of the calls.
 pub fn pending(machine: MachineId) -> Vec<Unit> {
     on(machine, |disk| disk.pending())

@@ -39,9 +39,21 @@ impl Disk {
     /// Returns everything at or below `path`, each folder before its content, sorted by name. Empty
     /// if there is no such path.
     pub fn dump(&self, path: &Path) -> Vec<DumpEntry> {
+        self.dump_where(path, &|_| true)
+    }
+
+    /// The same for the entries whose paths `is_wanted` accepts. No other file is copied.
+    pub(crate) fn dump_where(
+        &self,
+        path: &Path,
+        is_wanted: &dyn Fn(&Path) -> bool,
+    ) -> Vec<DumpEntry> {
         let mut entries = Vec::new();
         if let Ok(id) = self.walk(path) {
             self.visit(path, id, &mut |path, id| {
+                if !is_wanted(path) {
+                    return;
+                }
                 let (content, durable) = match &self.inode(id).body {
                     Body::File(file) => (file.cached.to_vec(), file.durable.to_vec()),
                     Body::Dir(_) => Default::default(),

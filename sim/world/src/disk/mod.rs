@@ -52,7 +52,7 @@ mod tests;
 mod timing;
 
 pub use control::{
-    counters, cut, dump, edit, end_faults, fail_reads, fail_syncs, fail_writes,
+    counters, cut, dump, dump_where, edit, end_faults, fail_reads, fail_syncs, fail_writes,
     keep_at_next_power_loss, limit_capacity, lose, lose_writes, pending, put, restore, rot, slow,
     snapshot, stall, used, watch, wipe,
 };

@@ -76,12 +76,12 @@ impl Faults {
 
     /// The files in the node's folder whose names match and that hold something, by name.
     pub(super) fn files(&self, node: NodeNo, such: impl Fn(&str) -> bool) -> Vec<DumpEntry> {
-        let mut files = disk::dump(self.cluster.node_machine(node), FOLDER);
-        files.retain(|file| {
-            let name = file.path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-            let here = file.path.parent() == Some(Path::new(FOLDER));
-            here && !file.is_dir && such(name) && !file.durable.is_empty()
-        });
+        let is_wanted = |path: &Path| {
+            let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+            path.parent() == Some(Path::new(FOLDER)) && such(name)
+        };
+        let mut files = disk::dump_where(self.cluster.node_machine(node), FOLDER, is_wanted);
+        files.retain(|file| !file.is_dir && !file.durable.is_empty());
         files
     }
 
