@@ -75,6 +75,9 @@ impl<S: Subject> Cli<'_, S> {
                 if !is_known {
                     header.guards.mutant = header.mutant.take().or(header.guards.mutant.take());
                 }
+                if !is_known && header.guards.is_empty() {
+                    header.guards.events = guards::of_failure(&small.report);
+                }
             });
             save(&file, &kept.to_json())
                 .map_err(|error| CommandError::Output(file.clone(), error))?;

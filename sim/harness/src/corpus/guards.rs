@@ -17,6 +17,21 @@ pub(crate) fn mutated<P: Plan>(plan: &P) -> Option<P> {
     Some(plan.clone().with(|header| header.mutant = Some(mutant)))
 }
 
+/// What a plan must still reach when the bug of this `failure` is fixed: its faults, and a case of
+/// the check that has failed. So it needs no mutant.
+pub(crate) fn of_failure(failure: &Report) -> Vec<String> {
+    let mut events = Vec::new();
+    if let Some(check) = failure.findings().first().and_then(Finding::label) {
+        let case = Report::case_event(&check, None);
+        if failure.events.get(&case).is_some_and(|cases| *cases > 0) {
+            events.push(case);
+        }
+    }
+    let faults = failure.faults.iter().filter(|(_, times)| **times > 0);
+    events.extend(faults.map(|(kind, _)| kind.clone()));
+    events
+}
+
 /// The `report` of a plain run, turned into a failure if the run missed a guarded event.
 pub(crate) fn check_plain(plan: &impl Plan, mut report: Report) -> Report {
     let count = |name: &str| report.events.get(name).max(report.faults.get(name)).copied();

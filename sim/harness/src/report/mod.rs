@@ -229,11 +229,15 @@ impl Report {
 
     /// Counts cases of `check`: checked ones, or those that are exempt for a reason.
     pub fn count(&mut self, check: &str, exemption: Option<&str>, cases: u64) {
-        let event = match exemption {
+        *self.events.entry(Self::case_event(check, exemption)).or_default() += cases;
+    }
+
+    /// The name under which such cases are counted.
+    pub(crate) fn case_event(check: &str, exemption: Option<&str>) -> String {
+        match exemption {
             None => format!("checked:{check}"),
             Some(reason) => format!("exempt:{check}:{reason}"),
-        };
-        *self.events.entry(event).or_default() += cases;
+        }
     }
 
     /// Counts checked cases of `check` that took longer than their aim, and still passed.
