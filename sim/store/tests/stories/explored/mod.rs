@@ -4,5 +4,4 @@
 mod gossip;
 mod hinted_handoff;
 mod partition;
-mod searches;
 mod store;

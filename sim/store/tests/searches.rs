@@ -1,6 +1,11 @@
-//! The stories under other commands: they find planted bugs, and they pass `explore`.
+//! The stories under other commands: they find planted bugs, and they pass `explore`. That takes
+//! minutes, so `cargo stories` leaves it out.
+#![cfg(madsim)]
 
 use std::process::Command;
+
+#[path = "stories/explored/mod.rs"]
+mod explored;
 
 #[test]
 fn each_story_finds_a_planted_bug() {
