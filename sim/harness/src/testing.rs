@@ -13,6 +13,8 @@ use std::ffi::OsString;
 use std::io::{self, BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
+use std::time::SystemTime;
 
 use serde_json::Value;
 
@@ -25,6 +27,14 @@ use crate::{output, sweep};
 
 /// The variable that tells a process which step it is.
 const STEP: &str = "STARLING_SIM_STEP";
+
+/// The variable by which insta knows that several processes are one run of tests. Of the changed
+/// snapshots in a file, `cargo insta review` shows only those of the last run.
+const RUN_ID: &str = "NEXTEST_RUN_ID";
+
+/// Its value for the processes that this one starts.
+static OWN_RUN_ID: LazyLock<String> =
+    LazyLock::new(|| std::env::var(RUN_ID).unwrap_or_else(|_| format!("{:?}", SystemTime::now())));
 
 /// Stack of the thread that forks the runs. It parses and checks plans.
 const STACK_BYTES: usize = 16 << 20;
@@ -111,6 +121,7 @@ impl Test {
         crate::host::launch::choose_usual_layout();
         let mut command = program.process(&std::env::var(ARGUMENTS).unwrap_or(sweep))?;
         command.env(STEP, "alone").env("RUST_MIN_STACK", STACK_BYTES.to_string());
+        command.env(RUN_ID, &*OWN_RUN_ID);
         Ok(command)
     }
 
@@ -131,7 +142,7 @@ impl Test {
         let folder = Path::new(metadata["target_directory"].as_str().unwrap_or("target"));
         let mut command = cargo();
         command.arg("test").args(selection).arg("--target-dir").arg(folder.join("sim"));
-        command.env(STEP, "built");
+        command.env(STEP, "built").env(RUN_ID, &*OWN_RUN_ID);
         for setting in PROFILE {
             command.arg("--config").arg(format!("profile.test.{setting}"));
         }
