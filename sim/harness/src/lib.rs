@@ -139,7 +139,7 @@ pub mod internal {
     pub use crate::system::describe::stated::{Demand, Stated};
     pub use crate::system::draw::aims::aimed_faults;
     #[cfg(madsim)]
-    pub use crate::system::run::director::{End, ScriptTarget, execute, play};
+    pub use crate::system::run::director::{End, Line, ScriptTarget, ShownMessage, execute, play};
     #[cfg(madsim)]
     pub use crate::system::run::orchestrator::{
         is_disturbed, is_out_of_rotation, note_disturbance,

@@ -5,13 +5,16 @@
 //! and the oracle checks all of it. Its test passes if each seed does, if the transcript of seed 1
 //! is the snapshot, and if seed 1 fails with the story's mutant.
 
+mod order;
 mod store;
 
 use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
 use starling::rpc::message::outline::first_frame;
-use starling_harness::internal::{AnyScript, Effect, End, Frame, Next, Protocol, play};
+use starling_harness::internal::{
+    AnyScript, Effect, End, Frame, Line, Next, Protocol, ShownMessage, play,
+};
 use starling_harness::page;
 use starling_harness::plan::{Plan as _, PlanError};
 use starling_harness::report::{Report, Verdict};
@@ -20,7 +23,9 @@ use starling_harness::subject::{self, Catalog, NoFlags, Subject};
 use starling_harness::sweep::quietly;
 use starling_harness::testing::Simulation;
 use starling_harness::{Control, ScriptResult};
+use starling_world::trace::Observation;
 
+use self::order::Entry;
 use self::store::Shown;
 pub use self::store::{Asking, Store};
 use super::clients::client::Session;
@@ -126,39 +131,46 @@ impl Story {
     fn transcript(&self) -> Vec<String> {
         let plan = self.draw(1);
         let Finished { report, remains, .. } = self.perform(&plan, Keeping::Trace);
-        let observed = remains.trace.observations().iter();
-        let observed =
-            observed.map(|one| (one.text.clone(), one.value.downcast_ref::<Shown>().cloned()));
-        let observed = Vec::from_iter(observed);
+        let observe = |one: &Observation| match one.value.downcast_ref::<Shown>() {
+            Some(kinds) => Observed::Kinds(kinds.clone()),
+            None => {
+                let message =
+                    one.value.downcast_ref::<Line>().and_then(|line| line.message.clone());
+                Observed::Line { text: one.text.clone(), message }
+            }
+        };
+        let observed = Vec::from_iter(remains.trace.observations().iter().map(observe));
         let story = crate::page::story(&plan, report, &remains.record());
-        let (mut lines, mut shown) = (Vec::<String>::new(), Shown::default());
+        let mut lines = Vec::new();
+        let mut shown = Shown::default();
+        // What nodes have done since the last line of the script.
+        let mut entries = Vec::new();
         for page::Told { event, words, .. } in story.timeline.events {
-            let line = match observed
-                .get(event.a as usize)
-                .filter(|_| event.kind == world::Observed::NAME)
-            {
-                Some((_, Some(kinds))) => {
-                    shown = kinds.clone();
-                    continue;
+            if event.kind == world::Observed::NAME {
+                match &observed[event.a as usize] {
+                    Observed::Kinds(kinds) => shown = kinds.clone(),
+                    Observed::Line { text, message: Some(message) } => {
+                        entries.push(Entry::of_message(text.clone(), message.clone()));
+                    }
+                    Observed::Line { text, message: None } => {
+                        lines.extend(order::in_rounds(std::mem::take(&mut entries)));
+                        lines.push(text.clone());
+                    }
                 }
-                Some((text, None)) => text.clone(),
-                None if shown.0.contains(&&*event.kind) => {
-                    format!("  {} {words}", plan.machine_name(event.machine))
-                }
-                None => continue,
-            };
-            // Nodes repeat what gets no response. Once is enough for each step of the script.
-            if !lines
-                .iter()
-                .rev()
-                .take_while(|last| last.starts_with(' '))
-                .any(|last| *last == line)
-            {
-                lines.push(line);
+            } else if shown.0.contains(&&*event.kind) {
+                let node = plan.machine_name(event.machine);
+                entries.push(Entry::of_event(format!("  {node} {words}"), node, event.kind));
             }
         }
+        lines.extend(order::in_rounds(entries));
         lines
     }
+}
+
+/// What the script has added to the trace.
+enum Observed {
+    Kinds(Shown),
+    Line { text: String, message: Option<ShownMessage> },
 }
 
 impl Simulation for Story {

@@ -29,18 +29,18 @@ fn anti_entropy_brings_what_all_else_has_missed(story: &mut Story) {
         drop each time that n sends `DeliverHint` to n3
         put eggs at n1
         => acks: 2
-          n2 -> n1: Exchange
-          n1 -> n2: Reply
-          n2 -> n3: Exchange
-          n3 -> n2: Reply
-          n3 -> n1: Exchange
-          n1 -> n3: Exchange
-          n1 -> n3: Reply
-          n3 -> n1: Reply
           n1 -> n2: Exchange
-          n2 -> n1: Reply
+          n1 -> n3: Exchange
+          n2 -> n1: Exchange
+          n2 -> n3: Exchange
+          n3 -> n1: Exchange
           n3 -> n2: Exchange
+          n1 -> n2: Reply
+          n1 -> n3: Reply
+          n2 -> n1: Reply
           n2 -> n3: Reply
+          n3 -> n1: Reply
+          n3 -> n2: Reply
         n3 stores eggs
 
         With tree-keeps-old-hashes, the check convergence/hash-trees fails.

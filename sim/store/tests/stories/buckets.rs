@@ -28,10 +28,10 @@ fn a_creation_outlives_its_node(story: &mut Story) {
     });
     story.snapshot(|transcript| {
         insta::assert_snapshot!(transcript, @"
-          n1 -> n3: Survey
           n1 -> n2: Survey
-          n3 -> n1: Reply
+          n1 -> n3: Survey
           n2 -> n1: Reply
+          n3 -> n1: Reply
           n1 has a majority for ring 2
           n1 begins to create a bucket
         when n2 notes `ring_adopted`: n1 is killed
@@ -66,10 +66,10 @@ fn a_register_keeps_what_a_majority_has_accepted(story: &mut Story) {
     story.snapshot(|transcript| {
         insta::assert_snapshot!(transcript, @"
           n1 -> n3: Propose
-          n3 -> n2: Vote
           n3 -> n1: Vote
-          n2 -> n3: Reply
+          n3 -> n2: Vote
           n1 -> n3: Reply
+          n2 -> n3: Reply
           n3 has its proposal for a key chosen
         when n notes `proposal_chosen`: n1, n2 and n3 lose their power
         n notes `proposal_chosen`

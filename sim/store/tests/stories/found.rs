@@ -111,8 +111,8 @@ fn a_lost_reply_does_not_void_a_collection(story: &mut Story) {
           n2 confirms that cart/40 is deleted
           n3 confirms that cart/40 is deleted
           n1 collects cart/40: it was deleted everywhere
-          n3 collects cart/40: it was deleted everywhere
           n2 collects cart/40: it was deleted everywhere
+          n3 collects cart/40: it was deleted everywhere
         n3 notes `tombstone_collected`
 
         With missing-answer-voids-a-round, the story fails.

@@ -24,12 +24,12 @@ fn gossip_finds_a_dead_node_and_its_return(story: &mut Story) {
           n2 asks n1 to ping n3
           n1 suspects n3
           n2 suspects n3
-          n2 takes n3 for down
           n1 takes n3 for down
+          n2 takes n3 for down
         n1 sees n3 as Down
         restart n3
-          n2 heard that n3 has restarted
           n1 heard that n3 has restarted
+          n2 heard that n3 has restarted
         n1 sees n3 as Up
 
         With down-members-stay-down, the check failure-detection/up-after-healing fails.
@@ -52,11 +52,11 @@ fn one_suspicion_is_not_enough(story: &mut Story) {
     story.snapshot(|transcript| {
         insta::assert_snapshot!(transcript, @"
         partition n3 from the others
-          n3 suspects n1
           n1 suspects n3
           n2 suspects n3
-          n2 takes n3 for down
+          n3 suspects n1
           n1 takes n3 for down
+          n2 takes n3 for down
         n1 sees n3 as Down
           n3 suspects n2
 
@@ -106,9 +106,9 @@ fn a_node_notices_its_own_pause(story: &mut Story) {
         pause n3
         n1 sees n3 as Down
         resume n3
-          n3 notices that it was paused
           n1 takes n3 for up
           n2 takes n3 for up
+          n3 notices that it was paused
         n1 sees n3 as Up
 
         With own-pause-is-not-noticed, the check failure-detection/own-pause-noticed fails.

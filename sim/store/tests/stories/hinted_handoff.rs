@@ -31,10 +31,10 @@ fn a_hint_is_stored_delivered_and_dropped(story: &mut Story) {
         kill n3
         n1 sees n3 as Down
         put milk at n1, quorum 3
-          n1 -> n4: KeepHint
           n1 -> n2: Replicate
-          n4 keeps a hint of cart/40 for n3
+          n1 -> n4: KeepHint
           n2 -> n1: Stored
+          n4 keeps a hint of cart/40 for n3
           n4 -> n1: Stored
         => acks: 3, of fallbacks: 1
         power off n4

@@ -29,10 +29,10 @@ fn a_read_repairs_a_stale_replica(story: &mut Story) {
         put milk at n1
         => acks: 2
         get at n2, quorum 3
-          n2 -> n3: Fetch
           n2 -> n1: Fetch
-          n3 -> n2: Absent
+          n2 -> n3: Fetch
           n1 -> n2: Same
+          n3 -> n2: Absent
           n2 finds the copy of cart/40 on n3 stale
           n2 sends the merged answer of a read of cart/40 to a stale replica
         => milk

@@ -18,11 +18,12 @@ fn a_replica_is_copied_and_then_handed_over(story: &mut Story) {
         let take_over = When::message("n4", "n3", "TakeOver");
         let stall = control.inject_at(take_over.clone(), Fault::StalledConnection.on("n3"));
         store.show(&["ring_decided", "TakeOver", "ring_closed"]);
-        control.wait_for(take_over, 40 * SECOND).await;
+        control.wait_for(take_over.clone(), 40 * SECOND).await;
 
         // The copy of n4 is now out of date, so n3 refuses, and n4 copies again.
         store.put("n1", "eggs").quorum(3).await?;
         control.end(stall);
+        control.wait_for(take_over, 40 * SECOND).await;
         control.wait_for(When::event("n", "ring_closed"), 40 * SECOND).await;
         assert_eq!(store.stored("n4").await?, ["eggs"]);
         store.until_stored("n3", &[]).await;
@@ -33,10 +34,10 @@ fn a_replica_is_copied_and_then_handed_over(story: &mut Story) {
         put milk at n1, quorum 3
         => acks: 3
           n1 has a majority for ring 2
-          n1 -> n3: TakeOver
           n2 -> n3: TakeOver
-          n3 -> n1: Reply
+          n1 -> n3: TakeOver
           n3 -> n2: Reply
+          n3 -> n1: Reply
         inject: `TakeOver` from n4 to n3 comes late
           n4 -> n3: TakeOver
         n4 sends `TakeOver` to n3
@@ -45,12 +46,13 @@ fn a_replica_is_copied_and_then_handed_over(story: &mut Story) {
         end: `TakeOver` from n4 to n3 comes late
           n3 -> n4: Reply
           n4 -> n3: TakeOver
+        n4 sends `TakeOver` to n3
           n1 has a majority for ring 3
           n1 closed ring 3: all data has moved
         n notes `ring_closed`
         n3 stores nothing
 
-        With replica-is-given-uncopied, the story fails.
+        With replica-is-given-uncopied, the check agreement/copy-before-hand-over fails.
         ");
     });
 }

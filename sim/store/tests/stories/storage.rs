@@ -23,14 +23,14 @@ fn an_acked_write_survives_a_power_loss(story: &mut Story) {
         insta::assert_snapshot!(transcript, @"
         put milk at n1, quorum 3
           n1 has its copy of cart/40 in its log, and acks it
-          n3 has its copy of cart/40 in its log, and acks it
           n2 has its copy of cart/40 in its log, and acks it
+          n3 has its copy of cart/40 in its log, and acks it
         => acks: 3
         power off n
         restart n
           n1 has read its log; records: 1
-          n3 has read its log; records: 1
           n2 has read its log; records: 1
+          n3 has read its log; records: 1
 
         With ack-before-sync, the check durability/sync-before-ack fails.
         ");
@@ -59,8 +59,8 @@ fn a_failed_sync_is_no_ack(story: &mut Story) {
         put milk at n1, quorum 3
           n1 -> n2: Replicate
           n1 -> n3: Replicate
-          n3 cannot write its log, and retries
           n2 -> n1: Stored
+          n3 cannot write its log, and retries
           n3 can write its log again
           n3 -> n1: Stored
         => acks: 3

@@ -44,9 +44,9 @@ fn a_tombstone_waits_for_every_replica(story: &mut Story) {
           n1 confirms that cart/40 is deleted
           n2 confirms that cart/40 is deleted
           n3 confirms that cart/40 is deleted
-          n3 collects cart/40: it was deleted everywhere
-          n2 collects cart/40: it was deleted everywhere
           n1 collects cart/40: it was deleted everywhere
+          n2 collects cart/40: it was deleted everywhere
+          n3 collects cart/40: it was deleted everywhere
         n1 stores nothing
         n3 stores nothing
 
@@ -72,6 +72,7 @@ fn a_hint_holds_up_a_collection(story: &mut Story) {
         assert_eq!(store.stored("n3").await?, ["tombstone"]);
 
         control.heal();
+        control.wait_for(When::event("n4", "hint_delivered"), 60 * SECOND).await;
         store.until_stored("n3", &[]).await;
         Ok(())
     });
@@ -87,9 +88,10 @@ fn a_hint_holds_up_a_collection(story: &mut Story) {
         => acks: 3
         heal
           n4 drops its hint of cart/40 for n3, which has it
+        n4 notes `hint_delivered`
           n1 collects cart/40: it was deleted everywhere
-          n3 collects cart/40: it was deleted everywhere
           n2 collects cart/40: it was deleted everywhere
+          n3 collects cart/40: it was deleted everywhere
         n3 stores nothing
 
         With survey-hides-hints, the story fails.

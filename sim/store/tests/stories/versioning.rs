@@ -69,8 +69,8 @@ fn replicas_converge_after_a_partition(story: &mut Story) {
           n3 -> n1: DeliverHint
           n3 -> n2: DeliverHint
           n1 -> n3: Stored
-          n3 -> n1: Stored
           n2 -> n3: Stored
+          n3 -> n1: Stored
         n1 stores eggs and milk
         n2 stores eggs and milk
         n3 stores eggs and milk

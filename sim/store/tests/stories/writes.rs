@@ -26,10 +26,10 @@ fn a_key_lives_on_its_home_replicas(story: &mut Story) {
         insta::assert_snapshot!(transcript, @"
         put milk at n4, quorum 3
           n4 -> n1: Write
-          n1 -> n3: Replicate
           n1 -> n2: Replicate
-          n3 -> n1: Stored
+          n1 -> n3: Replicate
           n2 -> n1: Stored
+          n3 -> n1: Stored
           n1 -> n4: Written
         => acks: 3
 
@@ -60,8 +60,8 @@ fn a_write_waits_for_its_quorum(story: &mut Story) {
         => acks: 2
         drop each time that n1 sends `Replicate` to n2
         put eggs at n1, quorum 2
-          n1 -> n3: Replicate (dropped)
           n1 -> n2: Replicate (dropped)
+          n1 -> n3: Replicate (dropped)
         => failed, 504, 1 replies, outcome unknown
 
         With write-answers-one-ack-early, the story fails.
@@ -88,10 +88,10 @@ fn a_write_is_never_forwarded_twice(story: &mut Story) {
           n4 -> n1: Write
           n1 -> n4: Written
         inject: the connection from n4 to n1 is reset after `Write` took effect
-          n4 -> n3: FindWrite
           n4 -> n2: FindWrite
-          n3 -> n4: Found
+          n4 -> n3: FindWrite
           n2 -> n4: Found
+          n3 -> n4: Found
         => acks: 2
 
         With lost-write-is-forwarded-again, the story fails.

@@ -33,11 +33,28 @@ thread_local! {
 }
 
 /// A line of the transcript. A run gets it as an observation.
-pub(crate) struct Line(String);
+pub struct Line {
+    text: String,
+    /// `None`: it is a line of the script.
+    pub message: Option<ShownMessage>,
+}
+
+/// A request or a response in the transcript.
+#[derive(Clone, Debug)]
+pub struct ShownMessage {
+    /// The name of the machine that sends it.
+    pub from: String,
+    /// The name of the machine that gets it.
+    pub to: String,
+    /// The name of the request.
+    pub call: String,
+    /// True for the response to that request.
+    pub is_response: bool,
+}
 
 impl fmt::Debug for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.text)
     }
 }
 
@@ -320,7 +337,7 @@ impl Director {
     fn note(&self, line: &str) {
         let line = plain(line.as_bytes());
         *lock(&self.last_line) = Some(line.clone());
-        event::observe(|| Line(line));
+        event::observe(|| Line { text: line, message: None });
     }
 
     /// The nodes of the role `name`, or the one that is called so.

@@ -9,7 +9,7 @@ use starling_world::task::{self, JoinHandle};
 use starling_world::{event, trace};
 use tokio::sync::mpsc;
 
-use super::{Director, Line};
+use super::{Director, Line, ShownMessage};
 use crate::dice::Dice;
 use crate::machine::{Machine, NodeNo};
 use crate::output::plain;
@@ -153,7 +153,10 @@ impl Director {
         let (from, to) = (name(step.machine), step.to.map(name).unwrap_or_default());
         let fate = if self.faults.is_dropping(step) { " (dropped)" } else { "" };
         let text = shorten(&plain(text.as_bytes()), MESSAGE_CHARS_MAX);
-        event::observe(|| Line(format!("  {from} -> {to}: {text}{fate}")));
+        let text = format!("  {from} -> {to}: {text}{fate}");
+        let message =
+            ShownMessage { from, to, call: step.name.clone(), is_response: step.response };
+        event::observe(|| Line { text, message: Some(message) });
     }
 
     fn pattern(&self, step: &When) -> Pattern {
