@@ -216,7 +216,7 @@ const MEASUREMENTS: &[Measurement] = &[
         ],
     },
     Measurement {
-        command: "sim-fast replay tests/every-fault-on-five-nodes.json",
+        command: "sim-fast replay tests/every-fault-on-five-nodes.json --counts",
         figures: &[plain(
             "simulator: simulated seconds per second, five nodes, one core",
             &["\ntime ", " at once:"],

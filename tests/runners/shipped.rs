@@ -62,7 +62,7 @@ fn run() -> Result<ExitCode, Box<dyn Error>> {
             let mut tester = Command::new(root().join("target/sim/sim/starling-test"));
             tester.arg("-f").arg(root().join(format!("tests/shipped/{file}.yml"))).args(&command);
             if is_smoke {
-                tester.args(["replay", "1"]).env("DURATION", "20s");
+                tester.args(["replay", "1", "--counts"]).env("DURATION", "20s");
             }
             tester.spawn()
         };

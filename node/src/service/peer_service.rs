@@ -14,9 +14,10 @@ use super::repair::hints;
 use super::repair::tombstones;
 use super::replica::acks::Acks;
 use super::replica::requests::{AnsweredHere, in_time};
-use super::replica::{Intent, Replica, pair_bytes};
+use super::replica::{Intent, Replica, object_word, pair_bytes};
 use super::ring::RingKeeper;
 use super::status::overview::Observer;
+use crate::domain::anti_entropy::message::Ask;
 use crate::domain::causality::Dot;
 use crate::domain::event;
 use crate::domain::key::Key;
@@ -27,7 +28,7 @@ use crate::rpc::message::catalog::AskVote;
 use crate::rpc::message::floor::RaiseFloor;
 use crate::rpc::message::register::Voted;
 use crate::rpc::message::{
-    Fetched, FoundWrite, KeepHint, NodeStatus, Reply, Request, RequestHead, WriteReply,
+    Exchange, Fetched, FoundWrite, KeepHint, NodeStatus, Reply, Request, RequestHead, WriteReply,
     WriteRequest,
 };
 use crate::rpc::{Caller, Handled, Handler};
@@ -129,6 +130,9 @@ impl Handler for PeerService {
     fn handle(&self, head: RequestHead, from: &Caller<'_>, request: Request) -> Handled {
         let RequestHead { request_id, .. } = head;
         tracing::debug!(request_id, from = %from.peer().name, kind = request.name(), "peer request");
+        if event::ARE_READ {
+            note_objects(&from.peer().name, &request);
+        }
         let replica = self.replica.clone();
         match request {
             Request::Ping(_) => Handled::Now(Ok(Reply::Pong)),
@@ -273,6 +277,32 @@ impl Handler for PeerService {
                 later(coordinate(self.coordinator.clone(), head, write), Reply::Written)
             }
         }
+    }
+}
+
+/// Tells the simulator which objects `request` brings to be merged.
+#[expect(clippy::wildcard_enum_match_arm, reason = "most requests bring no object")]
+fn note_objects(sender: &str, request: &Request) {
+    let from = || event::Member::named(sender);
+    match request {
+        Request::Replicate(copy) => {
+            let object = object_word(&copy.key, &copy.object);
+            event::ReplicateReceived { object, from: from() }.note();
+        }
+        Request::StoreFar(copy) => {
+            let object = object_word(&copy.key, &copy.object);
+            event::StoreFarReceived { object, from: from() }.note();
+        }
+        Request::DeliverHint(hint) => {
+            let object = object_word(&hint.key, &hint.object);
+            event::DeliverHintReceived { object, from: from() }.note();
+        }
+        Request::Exchange(Exchange(Ask::Objects { put, .. })) => {
+            for (key, object) in put {
+                event::ExchangeReceived { object: object_word(key, object), from: from() }.note();
+            }
+        }
+        _ => {}
     }
 }
 

@@ -36,6 +36,7 @@ use bytes::Bytes;
 use rand::Rng as _;
 
 use self::collected::Collected;
+pub(in crate::service) use self::merging::object_word;
 use self::partitions::Partitions;
 use self::policies::BucketPolicies;
 pub(in crate::service) use self::stamps::Stamping;

@@ -11,7 +11,9 @@ pub fn line(text: &str) {
 
 /// Writes a line to standard error.
 pub fn notice(text: &str) {
-    eprintln!("{}", inert(text));
+    // In one write, so that the lines of parallel runs stay whole.
+    let line = inert(text) + "\n";
+    eprint!("{line}");
 }
 
 /// `text` without the commands that CI systems look for in a log, such as `::error::` and `##[`.

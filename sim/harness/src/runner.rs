@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::page::Replay;
 use crate::plan::{Plan, PlanError};
 use crate::report::{Report, Verdict};
 use crate::subject::{Keeping, Subject};
@@ -35,13 +36,33 @@ impl<S: Subject> Runner<'_, S> {
 
     /// Runs `plan` in this process. A panic is a verdict.
     pub(crate) fn run(&self, plan: &S::Plan, keeping: Keeping) -> (Report, Vec<String>) {
-        crate::confinement::enter(None);
-        let run = |plan: &S::Plan| self.subject.run(plan, keeping);
-        let warm_up = || drop(run(&self.subject.draw(plan.header().seed.wrapping_add(1))));
-        let subject = self.subject;
-        let job = || subject.run(plan, keeping);
-        let (report, lines) = sweep::guarded_with(|| crate::twins::perform(job, warm_up));
+        let (report, lines) = self.guarded(plan, || self.subject.run(plan, keeping));
         (report, lines.unwrap_or_default())
+    }
+
+    /// The same for a reader.
+    pub(crate) fn replay(&self, plan: &S::Plan, keeping: Keeping) -> Replay {
+        let job = || {
+            let Replay { report, lines, steps } = self.subject.replay(plan, keeping);
+            (report, (lines, steps))
+        };
+        let (report, told) = self.guarded(plan, job);
+        let (lines, steps) = told.unwrap_or_default();
+        Replay { report, lines, steps }
+    }
+
+    /// Does the `job` that runs `plan`. Only its report is left if it panics.
+    fn guarded<T: Send>(
+        &self,
+        plan: &S::Plan,
+        job: impl FnOnce() -> (Report, T) + Send,
+    ) -> (Report, Option<T>) {
+        crate::confinement::enter(None);
+        let warm_up = || {
+            let other = self.subject.draw(plan.header().seed.wrapping_add(1));
+            self.subject.run(&other, Keeping::Nothing);
+        };
+        sweep::guarded_with(|| crate::twins::perform(job, warm_up))
     }
 
     /// The options of a sweep that runs all its cases, `jobs` at once.

@@ -4,7 +4,7 @@
 //! system with its own plans, faults, oracles or reports.
 
 use crate::machine::NodeNo;
-use crate::page::Story;
+use crate::page::{Replay, Story, TraceLine};
 use crate::plan::step::Step;
 use crate::plan::{Fault, Plan, PlanError};
 use crate::report::Report;
@@ -59,6 +59,13 @@ pub trait Subject: Sync {
     /// Runs `plan` and checks the run. Also returns the lines that `keeping` asks for. Only a build
     /// with `cfg(madsim)` calls this.
     fn run(&self, plan: &Self::Plan, keeping: Keeping) -> (Report, Vec<String>);
+
+    /// Like [`run`](Self::run), for the command `replay`. Its flags can select among these lines.
+    fn replay(&self, plan: &Self::Plan, keeping: Keeping) -> Replay {
+        let (report, lines) = self.run(plan, keeping);
+        let lines = lines.into_iter().map(|text| TraceLine::of_text(None, text)).collect();
+        Replay { report, lines, steps: Vec::new() }
+    }
 
     /// Runs `plan`, and tells the run in words. Only a build with `cfg(madsim)` calls this.
     fn story(&self, plan: &Self::Plan) -> Story;

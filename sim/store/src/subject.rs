@@ -1,5 +1,7 @@
 //! Starling as a [`Subject`] of the harness.
 
+#[cfg(madsim)]
+use starling_harness::page::Replay;
 use starling_harness::page::Story;
 use starling_harness::report::Report;
 use starling_harness::subject::{Catalog, Keeping, Search, Subject};
@@ -88,14 +90,28 @@ impl Subject for Store {
 
     #[cfg(madsim)]
     fn run(&self, plan: &AnyPlan, keeping: Keeping) -> (Report, Vec<String>) {
-        match plan {
+        if let AnyPlan::Cluster(plan) = plan {
+            // Most runs have no reader, and so need no words.
+            let finished = run::run_version(plan, keeping.into(), self.before.as_ref());
+            let lines = finished.lines();
+            return (finished.report, lines);
+        }
+        let Replay { report, lines, .. } = self.replay(plan, keeping);
+        (report, lines.iter().map(ToString::to_string).collect())
+    }
+
+    #[cfg(madsim)]
+    fn replay(&self, plan: &AnyPlan, keeping: Keeping) -> Replay {
+        // The findings of these two have all that there is to tell.
+        let (report, lines) = match plan {
             AnyPlan::Protocol(plan) => protocols::run(plan, keeping),
             AnyPlan::Load(plan) => load::run(plan, keeping),
             AnyPlan::Cluster(plan) => {
                 let finished = run::run_version(plan, keeping.into(), self.before.as_ref());
-                (finished.report, finished.lines)
+                return finished.into_replay(plan);
             }
-        }
+        };
+        Replay { report, lines, steps: Vec::new() }
     }
 
     #[cfg(not(madsim))]

@@ -23,7 +23,7 @@ events! {
         "does not count a reply for {key}: that copy is unverified";
     SeenWritesForgotten { key: Token } "finds no copy of {key} with the writes that the client saw";
     SentFar { key: Token, to: NodeIndex } "sends a write of {key} to a remote datacenter";
-    SiblingDropped { key: Word, write: Write } "drops {write} of {key}: it was replaced";
+    SiblingDropped { key: Word, write: Write } "drops {write} of {key}";
     SiblingHeld { key: Word, write: Write } "holds {write} of {key}";
     SiblingsTooLarge { _, bytes: usize } "refuses a write: the siblings are too large";
     SlowRead { key: Token } "asks one more replica for {key}: the others are slow";

@@ -20,6 +20,7 @@ events! {
     CopyMetHint { key: Token, at: NodeIndex } "stored {key} on a node that also keeps its hint";
     DeliveryKept { key: Token, batch: u64 } "has a delivered hint of {key} in its log, and acks it";
     HintEndRefused { key: Token } "has no room to log the end of a hint of {key}";
+    HintFailed { key: Token, owner: Member } "gets no ack for its hint of {key} for {owner}";
     HintGrown { key: Token, owner: Member } "adds to its hint of {key} for {owner}";
     HintHomeLeft { key: Token } "no longer holds the replica that a hint of {key} is for";
     /// Comes before an event about a hint. That has only the token, which keys may share.

@@ -39,6 +39,13 @@ events! {
     ReadWon { round: Hash, ring: Hash } "reads a register without a round of writes";
     /// `sibling` is the word of the key XOR that of the dot.
     UnverifiedValueSent { sibling: Hash, to: Member } "sends {to} a value of its unverified copy";
+    /// Here and below, `object` is the word of the key XOR the digest of its object.
+    ReplicateReceived { object: Hash, from: Member } "gets an object in a Replicate from {from}";
+    StoreFarReceived { object: Hash, from: Member } "gets an object in a StoreFar from {from}";
+    DeliverHintReceived { object: Hash, from: Member } "gets an object in a DeliverHint from {from}";
+    ExchangeReceived { object: Hash, from: Member } "gets an object in an Exchange with {from}";
+    /// Comes after the change of a copy that the merge has made.
+    ObjectMerged { key: Word, object: Hash } "has merged an object into its copy of {key}";
 }
 
 /// A step that is right only if something is durable.

@@ -88,6 +88,7 @@ impl Replica {
         let written_since = is_kept_apart.then(|| object.clone());
         let before = copy.into_unchecked();
         let policy = self.policies.of(key.bucket());
+        let received = event::ARE_READ.then(|| object_word(key, &object));
         let (mut state, mut object) = (before.clone(), object);
         if let Some(held) = &before
             && let Some(next) = merged_across_policies(policy, held, &object)
@@ -117,9 +118,17 @@ impl Replica {
         self.note_own_actors(key, &mut reusable_from, before, &merged);
         let change = Change { before, after: &merged, origin, written_since };
         let ticket = self.commit(key, change)?;
+        if let Some(object) = received {
+            event::ObjectMerged { key: event::Word(key.word()), object }.note();
+        }
         if is_kept_apart {
             event::CopyKeptApart { key: key.token() }.note();
         }
         Ok((merged, Some(ticket)))
     }
+}
+
+/// What stands for `object` in events. With it, a report finds the message behind a merge.
+pub(in crate::service) fn object_word(key: &Key, object: &Object) -> event::Hash {
+    event::Hash(key.word() ^ object.digest())
 }

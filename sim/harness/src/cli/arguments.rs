@@ -1,5 +1,6 @@
 //! The commands and their flags.
 
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -108,9 +109,11 @@ pub struct Limit {
 pub(super) struct ReplayArguments {
     /// A seed, a plan file, or a folder of them. `starling-test` also takes a bundle.
     pub(super) what: String,
-    /// Prints the trace: each event with its time and machine.
-    #[arg(short, long)]
-    pub(super) verbose: bool,
+    #[command(flatten)]
+    pub(super) trace: TraceArguments,
+    /// Prints how often each fault and event occurred, and the cases of each check.
+    #[arg(long)]
+    pub(super) counts: bool,
     /// Plants these comma-separated bugs in all nodes; `mutants --list` shows the names.
     #[arg(long)]
     pub(super) mutant: Option<String>,
@@ -135,7 +138,7 @@ pub(super) struct ReplayArguments {
     #[command(flatten)]
     limit: Limit,
     /// Runs the plan once with each of these seeds, A..B (without B), and prints its failure rate.
-    #[arg(long, conflicts_with_all = ["until", "verbose"], value_parser = parse_range)]
+    #[arg(long, conflicts_with_all = ["until", "counts", "TraceArguments"], value_parser = parse_range)]
     pub(super) seeds: Option<std::ops::Range<u64>>,
     /// If the plan of a failure passes, tries it with up to this many other schedules.
     #[arg(long, value_name = "COUNT", default_value_t = 50, conflicts_with = "seeds")]
@@ -146,6 +149,24 @@ pub(super) struct ReplayArguments {
     /// Parallel runs; default: one for each core.
     #[arg(long, short)]
     pub(super) jobs: Option<usize>,
+}
+
+/// The lines of the trace that are printed.
+#[derive(Debug, clap::Args)]
+pub(super) struct TraceArguments {
+    /// Prints the trace: what each machine does, and when. -vv adds packets, disk calls, debug
+    /// logs, and the names and numbers of events.
+    #[arg(short, long, action = clap::ArgAction::Count)]
+    pub(super) verbose: u8,
+    /// Prints only the trace of these comma-separated machines or roles, and their faults.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    pub(super) node: Vec<String>,
+    /// Prints only the lines of the trace that name this key. Can be repeated.
+    #[arg(long)]
+    pub(super) key: Vec<String>,
+    /// Prints only the trace of this time, such as 10..12.5s, 40s.. or ..800ms.
+    #[arg(long, value_name = "FROM..TO", value_parser = parse_period)]
+    pub(super) time: Option<RangeInclusive<Duration>>,
 }
 
 /// The run that is explained, and how.
@@ -362,6 +383,19 @@ fn parse_moment(text: &str) -> Result<Duration, String> {
         .ok_or_else(|| format!("\"{text}\" is not a time of the run: use 12.5s, 800ms or end"))
 }
 
+/// Parses `FROM..TO`, of which either may be left out.
+fn parse_period(text: &str) -> Result<RangeInclusive<Duration>, String> {
+    let Some((from, to)) = text.split_once("..") else {
+        return Err(format!("\"{text}\" is not a period: use 10..12.5s, 40s.. or ..800ms"));
+    };
+    let from = if from.is_empty() { Duration::ZERO } else { parse_moment(from)? };
+    let to = if to.is_empty() { Duration::MAX } else { parse_moment(to)? };
+    if from > to {
+        return Err(format!("{text} ends before it begins"));
+    }
+    Ok(from..=to)
+}
+
 /// Parses seeds: `A..B` (without B), or one.
 ///
 /// # Errors
@@ -412,6 +446,11 @@ mod tests {
             assert_eq!(parse_moment(text), Ok(Duration::from_millis(1_500)));
         }
         assert!(parse_moment("-1").is_err() && parse_moment("").is_err());
+        let seconds = Duration::from_secs_f64;
+        assert_eq!(parse_period("10..12.5s"), Ok(seconds(10.0)..=seconds(12.5)));
+        assert_eq!(parse_period("0.5.."), Ok(seconds(0.5)..=Duration::MAX));
+        assert_eq!(parse_period("..800ms"), Ok(Duration::ZERO..=seconds(0.8)));
+        assert!(parse_period("12").is_err() && parse_period("3..2").is_err());
         assert!(parse_duration("99999999999999999999h").is_err());
     }
 }

@@ -24,6 +24,7 @@ mod screen;
 mod searches;
 mod shard;
 mod sweep;
+mod trace;
 mod twins;
 #[cfg(madsim)]
 mod until;

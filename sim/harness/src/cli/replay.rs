@@ -1,5 +1,6 @@
-//! The command `replay`: runs a plan again and prints all there is to see.
+//! The command `replay`: runs a plan again, and prints its verdict and what led to a failure.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -8,6 +9,7 @@ use super::rate::{Reruns, SCHEDULES_BUDGET};
 use super::{Cli, CommandError};
 use crate::corpus::known;
 use crate::host::{inputs, timed_work};
+use crate::page::{Replay, Step};
 use crate::plan::{Plan, Stage};
 use crate::report::{Report, Verdict};
 use crate::subject::{Keeping, Subject};
@@ -24,6 +26,10 @@ impl<S: Subject> Cli<'_, S> {
                 mutant.as_ref().and(Some("mutant")),
                 until.and(Some("until")),
                 seeds.as_ref().and(Some("seeds")),
+                arguments.trace.node.first().and(Some("node")),
+                arguments.trace.key.first().and(Some("key")),
+                arguments.trace.time.as_ref().and(Some("time")),
+                arguments.counts.then_some("counts"),
                 arguments.pcap.as_ref().and(Some("pcap")),
                 arguments.gdb.as_ref().and(Some("gdb")),
             ];
@@ -86,35 +92,36 @@ impl<S: Subject> Cli<'_, S> {
         arguments: &ReplayArguments,
     ) -> Result<u8, CommandError> {
         let (what, started) = (&arguments.what, Instant::now());
-        let keeping = if arguments.verbose { Keeping::TraceAndLogs } else { Keeping::Nothing };
+        let keeping = arguments.trace.keeping();
         #[cfg(madsim)]
         if let Some(until) = arguments.until {
             return match arguments.exec.split_first() {
-                None => self.until(&plan, keeping, until, arguments),
-                Some(command) => self.exec(&plan, keeping, until, command),
+                None => self.until(&plan, until, arguments),
+                Some(command) => self.exec(&plan, &arguments.trace, until, command),
             };
         }
         let is_inspected = arguments.gdb.is_some() || arguments.pcap.is_some();
         let may_rerun = has_failed(&plan) && arguments.schedules > 0 && !is_inspected;
         // Where it can, the run stays in this process, in which a debugger expects it.
-        let (mut report, trace) = if may_rerun && confinement::is_arranged() {
+        let Replay { mut report, lines, steps } = if may_rerun && confinement::is_arranged() {
             self.run_in_child(&plan, keeping)
         } else {
-            self.runner().run(&plan, keeping)
+            self.runner().replay(&plan, keeping)
         };
         report.real_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
-        trace.iter().chain(&recorded_line(&plan, &report)).for_each(|line| output::line(line));
-        let (mut summary, mut figures) = (Summary::default(), self.subject.figures());
-        summary.add(what, &report);
-        figures.iter_mut().for_each(|figures| figures.add(&report));
-        let figures = figures.map(|figures| figures.render()).unwrap_or_default();
-        output::line(summary.render(&figures, Duration::from_millis(report.real_ms), 1).trim_end());
-        output::line(&format!("\n{what}: {}", report.line()));
+        arguments.trace.print(&lines)?;
+        if let Some(line) = recorded_line(&plan, &report) {
+            output::line(&line);
+        }
+        self.print_counts(what, &report, arguments.counts);
+        output::line(&format!("{what}: {}", report.line()));
         if let Some(damage) = &report.damage {
             output::line(&damage.after(&plan.header().about));
         }
         if !report.explanation().is_empty() {
-            output::line(&format!("\n{}", report.with_evidence(&report.explanation())));
+            let has_all = keeping != Keeping::Nothing;
+            let text = report.with_evidence(&failure(&report, &steps, has_all));
+            output::line(&format!("\n{text}"));
         }
         let recorded = plan.header().expect.and_then(|expect| expect.digest);
         if recorded.as_ref().is_some_and(|digest| *digest != report.digest) {
@@ -146,11 +153,60 @@ impl<S: Subject> Cli<'_, S> {
         }
     }
 
-    /// Like [`run`](Self::run), but it leaves this process as it is.
-    fn run_in_child(&self, plan: &S::Plan, keeping: Keeping) -> (Report, Vec<String>) {
-        sweep::watched(Duration::MAX, || self.runner().run(plan, keeping), |_| {})
-            .unwrap_or_else(|report| (*report, Vec::new()))
+    /// Replays `plan`, and leaves this process as it is.
+    fn run_in_child(&self, plan: &S::Plan, keeping: Keeping) -> Replay {
+        sweep::watched(Duration::MAX, || self.runner().replay(plan, keeping), |_| {})
+            .unwrap_or_else(|report| Replay {
+                report: *report,
+                lines: Vec::new(),
+                steps: Vec::new(),
+            })
     }
+
+    /// Prints the tables of the run `what`, or only the lines that limit what its verdict says.
+    fn print_counts(&self, what: &str, report: &Report, has_tables: bool) {
+        let mut summary = Summary::default();
+        summary.add(what, report);
+        if !has_tables {
+            for line in summary.render_caveats().lines() {
+                output::line(line);
+            }
+            return;
+        }
+        let mut figures = String::new();
+        if let Some(mut own) = self.subject.figures() {
+            own.add(report);
+            figures = own.render();
+        }
+        output::line(&summary.render(&figures, Duration::from_millis(report.real_ms), 1));
+    }
+}
+
+/// The first finding, the `steps` that led to it, and the other findings. One bug fails a check
+/// many times, so only the first finding of each check is told, unless the reader wants all.
+fn failure(report: &Report, steps: &[Step], has_all: bool) -> String {
+    let mut paragraphs = Vec::new();
+    let mut repeats: BTreeMap<String, usize> = BTreeMap::new();
+    for finding in report.findings() {
+        if let Some(check) = finding.label().filter(|_| !has_all) {
+            let earlier = repeats.entry(check).and_modify(|count| *count += 1).or_default();
+            if *earlier > 0 {
+                continue;
+            }
+        }
+        paragraphs.push(finding.to_string());
+        if paragraphs.len() == 1 && !steps.is_empty() {
+            paragraphs.push(Vec::from_iter(steps.iter().map(Step::line)).join("\n"));
+        }
+    }
+    repeats.retain(|_, count| *count > 0);
+    if !repeats.is_empty() {
+        let counts = repeats.iter().map(|(check, count)| format!("{count} of {check}"));
+        let counts = Vec::from_iter(counts).join(", ");
+        paragraphs.push(format!("-v also prints further findings: {counts}"));
+    }
+    paragraphs.extend_from_slice(&report.remarks);
+    paragraphs.join("\n\n")
 }
 
 /// True if `plan` has recorded a failure.

@@ -6,7 +6,6 @@
 use std::path::{Path, PathBuf};
 
 use starling_events::world;
-use starling_text::shell::quote;
 
 use super::arguments::ReportArguments;
 use super::minimize::{Effort, MINIMIZED};
@@ -43,6 +42,7 @@ impl<S: Subject> Cli<'_, S> {
             story.causality =
                 self.runner().causality(&plan, &story, arguments.time_budget, super::jobs(None))?;
         }
+        story.details.extend(self.planted_bugs(&plan));
         let commands = if is_failure { self.commands(asked, &what, &story) } else { Vec::new() };
         let page = Page { story: &story, is_minimal, commands: &commands };
         if arguments.text {
@@ -59,6 +59,19 @@ impl<S: Subject> Cli<'_, S> {
         output::line(&story.sentence);
         output::line(&file.display().to_string());
         Ok(verdict.exit_code())
+    }
+
+    /// A sentence for each mutant that `plan` switches on.
+    fn planted_bugs(&self, plan: &S::Plan) -> Vec<String> {
+        let names = plan.header().mutant.unwrap_or_default();
+        let mut sentences = Vec::new();
+        for mutant in &self.catalog.mutants {
+            if names == mutant.name || names.split(',').any(|name| name == mutant.name) {
+                let about = mutant.about.trim_end_matches('.');
+                sentences.push(format!("This run has the planted bug {}: {about}.", mutant.name));
+            }
+        }
+        sentences
     }
 
     /// Runs `plan` in a process of its own, as a sweep does. So no run changes the next one.
@@ -112,11 +125,8 @@ impl<S: Subject> Cli<'_, S> {
             commands.push((why, self.program.line(&["minimize", asked])));
         }
         if what.ends_with(MINIMIZED) {
-            let corpus = self.program.corpus();
-            let folder = quote(&corpus.to_string_lossy());
-            let make = if corpus.is_dir() { String::new() } else { format!("mkdir -p {folder}; ") };
-            let keep = format!("{make}cp {} {folder}/what-happened.json", quote(what));
-            commands.push(("keep the plan as a test, once the bug is fixed", keep));
+            let keep = self.program.line(&["minimize", what, "--keep", "what-happened"]);
+            commands.push(("keep the plan as a test, before you fix the bug", keep));
         }
         commands
     }

@@ -9,6 +9,7 @@ use crate::twins::ELSEWHERE;
 
 use super::CommandError;
 use super::arguments::TwinArguments;
+use super::environment::CHECK_DETERMINISM;
 use super::program::Program;
 
 /// Lines of the trace that are shown before the first difference.
@@ -31,7 +32,7 @@ pub(super) fn twins(program: &Program, arguments: &TwinArguments) -> Result<u8, 
         output::line(&format!("twins      {all} seeds: deterministic"));
         return Ok(0);
     };
-    let [one, other] = both(program, &format!("replay {first} -v"))?;
+    let [one, other] = both(program, &format!("replay {first} -vv --counts"))?;
     tell_difference(&String::from_utf8_lossy(&one.stdout), &String::from_utf8_lossy(&other.stdout));
     output::line(&format!(
         "twins      {} of {all} seeds differ, the first is {first}",
@@ -45,6 +46,9 @@ fn both(program: &Program, line: &str) -> Result<[Output; 2], CommandError> {
     let mut here = program.process(line).map_err(CommandError::System)?;
     let mut elsewhere = program.process(line).map_err(CommandError::System)?;
     elsewhere.env(ELSEWHERE, "1");
+    // Their own sweeps would otherwise begin another check.
+    here.env_remove(CHECK_DETERMINISM);
+    elsewhere.env_remove(CHECK_DETERMINISM);
     // A file may name any variable, and its guests inherit no other.
     if !matches!(program, Program::File { .. }) {
         elsewhere.env("LANG", "tr_TR.UTF-8").env("TZ", "Pacific/Apia").env_remove("HOME");

@@ -7,19 +7,19 @@ use std::time::Duration;
 use starling_world::debugger::Visit;
 use starling_world::post_mortem;
 
-use super::arguments::ReplayArguments;
+use super::arguments::{ReplayArguments, TraceArguments};
 use super::replay::node_called;
 use super::{Cli, CommandError};
 use crate::output;
+use crate::page::Replay;
 use crate::plan::Plan as _;
-use crate::subject::{Keeping, Subject};
+use crate::subject::Subject;
 
 impl<S: Subject> Cli<'_, S> {
     /// Runs `plan` up to the time `until` of its trace.
     pub(super) fn until(
         &self,
         plan: &S::Plan,
-        keeping: Keeping,
         until: Duration,
         arguments: &ReplayArguments,
     ) -> Result<u8, CommandError> {
@@ -33,9 +33,10 @@ impl<S: Subject> Cli<'_, S> {
         }
         crate::confinement::enter(Some(&folder));
         let until_ns = u64::try_from(until.as_nanos()).unwrap_or(u64::MAX);
-        let ((report, trace), disks) =
-            post_mortem::until(until_ns, || self.runner().run(plan, keeping));
-        trace.iter().for_each(|line| output::line(line));
+        let keeping = arguments.trace.keeping();
+        let (Replay { report, lines, .. }, disks) =
+            post_mortem::until(until_ns, || self.runner().replay(plan, keeping));
+        arguments.trace.print(&lines)?;
         if disks.is_stopped {
             output::line(&format!("{what}: stopped at {until:?}, without a verdict"));
         } else {
@@ -60,7 +61,7 @@ impl<S: Subject> Cli<'_, S> {
     pub(super) fn exec(
         &self,
         plan: &S::Plan,
-        keeping: Keeping,
+        trace: &TraceArguments,
         until: Duration,
         (machine, words): (&String, &[String]),
     ) -> Result<u8, CommandError> {
@@ -69,9 +70,9 @@ impl<S: Subject> Cli<'_, S> {
         let visit =
             Visit::new(node_called(&stage, machine)?, stage.nodes.len() as u32, words.into());
         let until_ns = u64::try_from(until.as_nanos()).unwrap_or(u64::MAX);
-        let ((report, trace), exit) =
-            post_mortem::visit(until_ns, visit, || self.runner().run(plan, keeping));
-        trace.iter().for_each(|line| output::line(line));
+        let (Replay { report, lines, .. }, exit) =
+            post_mortem::visit(until_ns, visit, || self.runner().replay(plan, trace.keeping()));
+        trace.print(&lines)?;
         let Some(exit) = exit else {
             let end = Duration::from_millis(report.simulated_ms);
             output::notice(&format!(

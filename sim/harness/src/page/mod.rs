@@ -9,6 +9,7 @@ mod difference;
 pub(crate) mod sequence;
 pub mod step;
 mod story;
+pub(crate) mod trace;
 mod words;
 
 use serde_json::{Value, json};
@@ -19,6 +20,7 @@ use crate::text::shorten;
 pub use crate::text::list;
 pub use step::{Step, Tone};
 pub use story::{Event, Interval, Request, Story, Timeline, Told};
+pub use trace::{Replay, TraceLine};
 pub use words::{effect_in_words, seconds, split};
 
 use diagram::Diagram;
@@ -77,9 +79,7 @@ impl Page<'_> {
         lines.extend(counterexample.iter().map(Interval::line));
         lines = vec![self.story.report.with_evidence(&lines.join("\n"))];
         lines.extend((!steps.is_empty()).then(String::new));
-        for step in steps {
-            lines.push(format!("{:>10}  {:<4} {}", seconds(step.at_ns), step.who, step.text));
-        }
+        lines.extend(steps.iter().map(Step::line));
         lines.extend(self.story.sequence.lines());
         lines.extend(self.story.causality.lines());
         lines.push(String::new());

@@ -7,9 +7,6 @@ use serde::{Deserialize, Serialize};
 /// The most steps that are shown. More are cut out of the middle.
 const STEPS_MAX: usize = 80;
 
-/// How often the same step is told. A node that cannot start tries again each second.
-const REPEATS_MAX: usize = 2;
-
 /// One thing that happened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
@@ -38,22 +35,32 @@ pub enum Tone {
     Wrong,
 }
 
-/// Leaves out what is repeated, and steps in the middle if there are still too many. What is wrong
-/// stays.
-pub fn shorten(steps: Vec<Step>) -> Vec<Step> {
-    let mut kept: Vec<Step> = Vec::new();
-    // How often each step came, and the place at which it was told last.
-    let mut told: BTreeMap<(String, String), (usize, usize)> = BTreeMap::new();
-    for step in steps {
-        let (times, place) = told.entry((step.who.clone(), step.text.clone())).or_default();
-        *times += 1;
-        if *times <= REPEATS_MAX {
-            *place = kept.len();
-            kept.push(step);
-        }
+impl Step {
+    /// One line of text.
+    pub(crate) fn line(&self) -> String {
+        format!("{:>10}  {:<4} {}", super::seconds(self.at_ns), self.who, self.text)
     }
-    for (times, place) in told.into_values().filter(|(times, _)| *times > REPEATS_MAX) {
-        kept[place].text += &format!(" (and {} times more)", times - REPEATS_MAX);
+}
+
+/// Leaves out what is repeated, and steps in the middle if there are still too many. What is wrong
+/// stays. Of a repeated step, the first one stays, and the last one, which is nearest to a failure.
+pub fn shorten(steps: Vec<Step>) -> Vec<Step> {
+    let mut places: BTreeMap<(&str, &str), Vec<usize>> = BTreeMap::new();
+    for (place, step) in steps.iter().enumerate() {
+        places.entry((&step.who, &step.text)).or_default().push(place);
+    }
+    let mut kept: Vec<Step> = Vec::new();
+    for (place, step) in steps.iter().enumerate() {
+        let alike = &places[&(step.who.as_str(), step.text.as_str())];
+        if place == alike[0] && alike.len() > 2 {
+            let text = match alike.len() - 2 {
+                1 => format!("{} (and once more)", step.text),
+                times => format!("{} (and {times} times more)", step.text),
+            };
+            kept.push(Step { text, ..step.clone() });
+        } else if place == alike[0] || Some(&place) == alike.last() {
+            kept.push(step.clone());
+        }
     }
     if kept.len() > STEPS_MAX {
         let (first, last) = (STEPS_MAX / 3, kept.len() - STEPS_MAX * 2 / 3);
@@ -80,7 +87,8 @@ mod tests {
         };
         let again = shorten((0..9).map(|at| step(at, "starts".to_owned())).collect());
         let texts: Vec<&str> = again.iter().map(|step| step.text.as_str()).collect();
-        assert_eq!(texts, ["starts", "starts (and 7 times more)"]);
+        assert_eq!(texts, ["starts (and 7 times more)", "starts"]);
+        assert_eq!(again[1].at_ns, 8);
 
         let many = shorten((0..100).map(|at| step(at, at.to_string())).collect());
         assert_eq!(many.len(), STEPS_MAX);

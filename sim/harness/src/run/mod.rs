@@ -18,7 +18,7 @@ pub(crate) mod course;
 pub(crate) mod decode;
 mod faults;
 pub(crate) mod http;
-mod logs;
+pub(crate) mod logs;
 pub(crate) mod pcap;
 pub(crate) mod steps;
 mod text;
@@ -203,6 +203,9 @@ pub(crate) fn run_with<W: Workload>(
     let (header, stage) = (plan.header(), plan.stage());
 
     let logs = (keeping == Keeping::TraceAndLogs).then(logs::capture);
+    if logs.is_none() {
+        logs::print_wanted(plan.drawn_by());
+    }
     let keep_trace = match keeping {
         Keeping::Nothing | Keeping::Mutants => Keep::Kinds(kinds),
         Keeping::Trace | Keeping::TraceAndLogs => Keep::All,

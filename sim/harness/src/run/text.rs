@@ -5,27 +5,61 @@ use starling_world::process::ProcessId;
 use starling_world::trace::Event;
 
 use super::Run;
+use crate::page::TraceLine;
+
+/// The packets and the disk calls, of which even a quiet run has thousands.
+const DETAILS: [&str; 23] = [
+    world::PacketSent::NAME,
+    world::PacketDelayed::NAME,
+    world::PacketDuplicated::NAME,
+    world::PacketLost::NAME,
+    world::PacketBlocked::NAME,
+    world::PacketOverMtu::NAME,
+    world::PacketHeld::NAME,
+    world::PacketDelivered::NAME,
+    world::PacketToDeadMachine::NAME,
+    world::DatagramToClosedPort::NAME,
+    world::TcpConnect::NAME,
+    world::TcpAccept::NAME,
+    world::TcpRetransmit::NAME,
+    world::TcpShortRead::NAME,
+    world::TcpShortWrite::NAME,
+    world::DiskCreate::NAME,
+    world::DiskWrite::NAME,
+    world::DiskSetLen::NAME,
+    world::DiskRename::NAME,
+    world::DiskLink::NAME,
+    world::DiskRemove::NAME,
+    world::DiskSync::NAME,
+    world::DiskSyncDir::NAME,
+];
 
 impl<E> Run<E> {
-    /// One line for each event (simulated seconds, machine and process, kind, numbers), with the
-    /// nodes' log lines in between. `describe` may give words in place of an event's numbers.
+    /// The [lines of the trace](Self::trace_lines) as text.
     pub fn lines(&self, describe: impl Fn(&Event) -> Option<String>) -> Vec<String> {
-        let line = |at_ns: u64, process, words: String| {
-            let line = format!("{:>13.6}  {:<12} {words}", at_ns as f64 / 1e9, self.name(process));
-            (at_ns, line.trim_end().to_owned())
-        };
-        let events = self.trace.events().map(|event| {
+        self.trace_lines(describe).iter().map(TraceLine::to_string).collect()
+    }
+
+    /// One line for each event, with the nodes' log lines in between. `describe` may give words in
+    /// place of an event's numbers.
+    pub fn trace_lines(&self, describe: impl Fn(&Event) -> Option<String>) -> Vec<TraceLine> {
+        let mut lines = Vec::new();
+        for (place, event) in self.trace.events().enumerate() {
             let told = describe(event).or_else(|| self.describe(event));
-            let words = format!("{:<22} {}", event.kind, told.unwrap_or_else(|| numbers(event)));
-            line(event.at_ns, event.process, words)
-        });
-        let logged = self.logged.iter();
-        let logged =
-            logged.map(|entry| line(entry.at_ns, entry.process, format!("log  {}", entry.text)));
-        let mut lines: Vec<(u64, String)> = events.chain(logged).collect();
+            let raw = format!("{:<22} {}", event.kind, told.unwrap_or_else(|| numbers(event)));
+            lines.push(TraceLine {
+                place: Some(place),
+                is_detail: DETAILS.contains(&event.kind),
+                ..self.line(event.at_ns, event.process, raw)
+            });
+        }
+        for entry in &self.logged {
+            let line = self.line(entry.at_ns, entry.process, format!("log  {}", entry.text));
+            lines.push(TraceLine { is_detail: entry.is_detail, ..line });
+        }
         // The sort is stable: at one moment, events come before log lines.
-        lines.sort_by_key(|(at_ns, _)| *at_ns);
-        lines.into_iter().map(|(_, line)| line).collect()
+        lines.sort_by_key(|line| line.at_ns);
+        lines
     }
 
     /// The words of a fault, an observation or a line of output.
@@ -56,10 +90,14 @@ impl<E> Run<E> {
         self.stage.machine_name(number)
     }
 
-    /// The name of a machine, with the number of its process from the second one on.
-    fn name(&self, ProcessId { machine, epoch }: ProcessId) -> String {
-        let name = self.machine_name(machine.number());
-        if epoch > 1 && machine.number() > 0 { format!("{name}#{epoch}") } else { name }
+    fn line(&self, at_ns: u64, process: ProcessId, raw: String) -> TraceLine {
+        let mut line = TraceLine::of_text(Some(at_ns), raw);
+        // Machine 0 is the harness.
+        if process.machine.number() > 0 {
+            line.machine = Some(self.machine_name(process.machine.number()));
+            line.epoch = process.epoch;
+        }
+        line
     }
 }
 

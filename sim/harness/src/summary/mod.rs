@@ -297,6 +297,14 @@ impl Summary {
         page.trim_start().to_owned()
     }
 
+    /// What the plans had and the runs lacked, and what guests saw of the real machine.
+    pub(crate) fn render_caveats(&self) -> String {
+        let mut page = String::new();
+        put_list(&mut page, "not begun", self.not_injected().into_iter());
+        put_short_list(&mut page, "host leaks", self.events_after("leaked_"));
+        page
+    }
+
     fn render_invariants(&self, page: &mut String) {
         // Other searches need not have the main check of any invariant.
         if self.other_runs > 0 && self.other_runs == self.runs.len() {

@@ -23,7 +23,7 @@ use self::draw::script::Script;
 #[cfg(madsim)]
 use self::explain::masks::Mask as _;
 use crate::catalog::Catalog;
-use crate::page::Story;
+use crate::page::{Replay, Story};
 use crate::plan::PlanError;
 #[cfg(madsim)]
 use crate::plan::aim;
@@ -86,16 +86,21 @@ impl Subject for Sim {
     }
 
     fn run(&self, plan: &Script, keeping: Keeping) -> (Report, Vec<String>) {
+        let Replay { report, lines, .. } = self.replay(plan, keeping);
+        (report, lines.iter().map(ToString::to_string).collect())
+    }
+
+    fn replay(&self, plan: &Script, keeping: Keeping) -> Replay {
         #[cfg(madsim)]
         {
             let (mut report, mut lines) =
                 explain::run(self, plan, keeping, None).report_and_lines(keeping);
             report.mask();
             lines.mask();
-            (report, lines)
+            Replay { report, lines, steps: Vec::new() }
         }
         #[cfg(not(madsim))]
-        (wrong_build(plan, keeping), Vec::new())
+        Replay { report: wrong_build(plan, keeping), lines: Vec::new(), steps: Vec::new() }
     }
 
     fn story(&self, plan: &Script) -> Story {

@@ -22,6 +22,7 @@
 //! fills only what that check reads.
 
 pub mod calm;
+mod concern;
 pub mod contract;
 pub mod core;
 pub mod crowd;
@@ -46,6 +47,7 @@ use std::ops::Range;
 use crate::machine::{ClientNo, NodeNo};
 
 pub use crate::events::clients::OpId;
+pub use concern::Concern;
 pub use membership::{
     Belief, Ending, Health, HintChange, HintNote, Hints, HintsLeft, Listed, Membership, Process,
     View,

@@ -14,7 +14,7 @@ mod tests;
 use std::sync::Arc;
 
 use starling_harness::internal::lock;
-use starling_harness::page::Story;
+use starling_harness::page::{Story, TraceLine};
 use starling_harness::report::{Report, Verdict};
 use starling_harness::subject::Keeping;
 
@@ -24,7 +24,7 @@ use crate::mutants;
 use crate::plan::load::{Experiment, LoadPlan, Sickness};
 
 /// Runs `plan`. Also returns the trace, if `keeping` asks for it.
-pub(crate) fn run(plan: &LoadPlan, keeping: Keeping) -> (Report, Vec<String>) {
+pub(crate) fn run(plan: &LoadPlan, keeping: Keeping) -> (Report, Vec<TraceLine>) {
     match plan.experiment {
         Experiment::Backlog { setback } => {
             let mut run = execute(plan, Course::Lasting(setback), keeping);
@@ -60,7 +60,7 @@ pub(crate) fn story(plan: &LoadPlan) -> Story {
 /// One simulated world that has ended.
 struct LoadRun {
     report: Report,
-    lines: Vec<String>,
+    lines: Vec<TraceLine>,
     measured: Measurements,
 }
 
@@ -70,7 +70,7 @@ fn execute(plan: &LoadPlan, course: Course, keeping: Keeping) -> LoadRun {
         Experimenter::new(nodes, cluster.clone(), course)
     });
     let has_lines = matches!(keeping, Keeping::Trace | Keeping::TraceAndLogs);
-    let lines = if has_lines { run.lines(|_| None) } else { Vec::new() };
+    let lines = if has_lines { run.trace_lines(|_| None) } else { Vec::new() };
     let (mut report, measured) = (run.report, run.evidence.unwrap_or_default());
     if !run.stuck.is_empty() {
         report.verdict = Verdict::Liveness;

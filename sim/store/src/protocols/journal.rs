@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use starling::domain::hash::WordHash;
 use starling::runtime::time::Instant;
+use starling_harness::page::TraceLine;
 use starling_harness::report::{Report, Verdict};
 
 use crate::oracle::{Check, Invariant};
@@ -106,8 +107,9 @@ impl Journal {
     }
 
     /// The whole trace.
-    pub(super) fn lines(&self) -> Vec<String> {
-        self.lines.iter().map(Line::to_string).collect()
+    pub(super) fn lines(&self) -> Vec<TraceLine> {
+        let line = |line: &Line| TraceLine::of_text(Some(line.at.as_nanos()), line.text.clone());
+        self.lines.iter().map(line).collect()
     }
 
     /// The first line, and the last ones that concern the failure.

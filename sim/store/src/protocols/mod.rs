@@ -15,7 +15,7 @@ mod journal;
 mod tests;
 mod timeline;
 
-use starling_harness::page::{Step, Story, Tone};
+use starling_harness::page::{Step, Story, Tone, TraceLine, split};
 use starling_harness::report::Report;
 use starling_harness::subject::Keeping;
 use starling_world::{mutant, rare};
@@ -26,7 +26,7 @@ use crate::events;
 use crate::plan::protocol::{Protocol, ProtocolPlan};
 
 /// Runs `plan`. Also returns the trace, if `keeping` asks for it.
-pub(crate) fn run(plan: &ProtocolPlan, keeping: Keeping) -> (Report, Vec<String>) {
+pub(crate) fn run(plan: &ProtocolPlan, keeping: Keeping) -> (Report, Vec<TraceLine>) {
     let (report, journal) = execute(plan, keeping);
     let has_lines = matches!(keeping, Keeping::Trace | Keeping::TraceAndLogs);
     (report, if has_lines { journal.lines() } else { Vec::new() })
@@ -37,6 +37,11 @@ pub(crate) fn story(plan: &ProtocolPlan) -> Story {
     let (report, journal) =
         starling_harness::sweep::guarded_with(|| execute(plan, Keeping::Nothing));
     let mut story = Story::new(plan, report, Vec::new());
+    // The steps are the proof of a finding, so its details need not repeat them.
+    if let Some(lead) = story.report.findings().first().filter(|lead| lead.invariant.is_some()) {
+        (story.sentence, story.details) = split(&lead.text);
+        story.invariant = lead.label();
+    }
     story.about_steps = format!("The last steps of {} alone.", plan.protocol.name());
     for line in journal.iter().flat_map(Journal::last_lines) {
         let (at_ns, text) = (line.at.as_nanos(), line.text.clone());

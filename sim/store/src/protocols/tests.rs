@@ -16,7 +16,7 @@ fn a_plan_passes_and_replays_from_its_file() {
         let plan = ProtocolPlan::draw(protocol, 1);
         let (report, trace) = run(&plan, Keeping::Trace);
         assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation());
-        assert!(trace.iter().any(|line| line.contains("episode 1: ")), "{trace:?}");
+        assert!(trace.iter().any(|line| line.raw.contains("episode 1: ")), "{trace:?}");
         let saved = format!("\u{feff}{}", plan.to_json().replace('\n', "\r\n"));
         assert_eq!(AnyPlan::from_json(&saved).unwrap(), AnyPlan::Protocol(plan.clone()));
         assert_eq!(run(&plan, Keeping::Nothing).0, report);

@@ -27,7 +27,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future;
-use starling_harness::report::Finding;
 use starling_harness::run::sleep_until;
 use starling_world::process::MachineId;
 use starling_world::{machine, time, trace};
@@ -39,8 +38,9 @@ use super::cluster::nodes::Question;
 use crate::events::world;
 use crate::evidence::Ring;
 use crate::evidence::contract::{GRACE_NS, grace_ns};
-use crate::evidence::core::{Awaited, Core, Wait};
+use crate::evidence::core::{Awaited, Core, Missing, Wait};
 use crate::machine::NodeNo;
+use crate::plan::ClusterPlan;
 use crate::plan::outage::How;
 
 /// The bucket of the phase's keys.
@@ -76,7 +76,7 @@ pub(super) async fn gather(cluster: &Cluster) -> Result<(), String> {
     let (nodes, due_ns) = (cluster.plan.node_numbers(), starling_world::now() + GRACE_NS);
     while let Err(missing) = Goal::AllUp.look(cluster, &nodes).await {
         if starling_world::now() > due_ns {
-            return Err(format!("long after the last fault, {missing}"));
+            return Err(format!("long after the last fault, {}", missing.text));
         }
         time::sleep(Duration::from_nanos(LATE_LOOK_NS)).await;
     }
@@ -133,6 +133,12 @@ pub(super) async fn reunite(cluster: &Cluster, core: &mut Core) {
     core.waits.extend(caught_up.into_iter().chain(arrived));
     // They must stay up, too.
     sleep_until(core.until_ns + budget::calm_ns(plan)).await;
+}
+
+/// All keys that the phase may write.
+pub(super) fn keys(plan: &ClusterPlan) -> Vec<String> {
+    let planted = ["early", "hint", "write"].map(planted).concat();
+    [planted, missed::candidates(), requests::keys(plan, plan.core().len())].concat()
 }
 
 fn planted(kind: &str) -> Vec<String> {
@@ -251,7 +257,7 @@ fn exempt(what: Awaited, why: &'static str) -> Wait {
 }
 
 /// Notes what was `missing` at `at_ns`, and pauses. Returns false if it is too late by any measure.
-async fn goes_on(cluster: &Cluster, wait: &mut Wait, at_ns: u64, missing: Finding) -> bool {
+async fn goes_on(cluster: &Cluster, wait: &mut Wait, at_ns: u64, missing: Missing) -> bool {
     wait.undone = Some((at_ns, missing));
     let due_ns = wait.from_ns + wait.bound_ns;
     let pause_ns = if at_ns <= due_ns { wait.bound_ns / LOOKS } else { LATE_LOOK_NS };

@@ -50,7 +50,7 @@ use std::sync::{Arc, LazyLock};
 use serde_json::Value;
 use starling::config::{Access, Member};
 use starling_harness::internal::lock;
-use starling_harness::page::Story;
+use starling_harness::page::{Replay, Story, TraceLine};
 use starling_harness::report::{Finding, Outcomes, Report, Verdict};
 pub(crate) use starling_harness::run::WALL_START_MS;
 use starling_harness::subject;
@@ -58,7 +58,7 @@ use starling_world::trace::{Event, Trace};
 
 use crate::coverage;
 use crate::events;
-use crate::evidence::{Evidence, Kind, Outcome, ValueId};
+use crate::evidence::{Concern, Evidence, Kind, Outcome, ValueId};
 use crate::machine::NodeNo;
 use crate::quality::Quality;
 
@@ -141,7 +141,7 @@ pub(crate) fn tell(plan: &ClusterPlan, run: impl FnOnce() -> Finished) -> Story 
         let finished = run();
         (finished.report, finished.remains)
     });
-    let record = remains.map(Remains::record).unwrap_or_default();
+    let record = remains.map(|remains| remains.record(plan)).unwrap_or_default();
     crate::page::story(plan, report, &record)
 }
 
@@ -149,8 +149,30 @@ pub(crate) fn tell(plan: &ClusterPlan, run: impl FnOnce() -> Finished) -> Story 
 pub(crate) struct Finished {
     pub(crate) report: Report,
     /// The lines that were kept for people.
-    pub(crate) lines: Vec<String>,
+    lines: Vec<TraceLine>,
     pub(crate) remains: Remains,
+}
+
+impl Finished {
+    /// The lines that were kept, with the names and the numbers of their events.
+    pub(crate) fn lines(&self) -> Vec<String> {
+        self.lines.iter().map(TraceLine::to_string).collect()
+    }
+
+    /// The run of `plan` in words: its trace, and what led to its failure.
+    pub(crate) fn into_replay(self, plan: &ClusterPlan) -> Replay {
+        let Self { report, mut lines, remains } = self;
+        let has_failed = !matches!(report.verdict, Verdict::Ok | Verdict::Harness);
+        let mut steps = Vec::new();
+        if has_failed || !lines.is_empty() {
+            let record = remains.record(plan);
+            crate::page::explain(plan, &record, &mut lines);
+            if has_failed {
+                steps = crate::page::steps(plan, report.findings().first(), &record);
+            }
+        }
+        Replay { report, lines, steps }
+    }
 }
 
 /// What a run leaves for its page.
@@ -161,8 +183,11 @@ pub(crate) struct Remains {
 }
 
 impl Remains {
-    fn record(self) -> Record {
+    fn record(self, plan: &ClusterPlan) -> Record {
+        let registers = plan.registers.map(clients::registers::keys).unwrap_or_default();
         Record {
+            other_keys: [core::keys(plan), registers].concat(),
+            concern: self.driven.concern,
             events: starling_harness::run::events(&self.trace).collect(),
             evidence: self.driven.evidence,
             values: self.driven.values,
@@ -198,7 +223,7 @@ fn execute(
     run.spans.extend(activities::spans(&run.trace));
     run.report.note_overlaps(&run.spans);
     let has_lines = matches!(keeping, Keeping::Trace | Keeping::TraceAndLogs);
-    let lines = if has_lines { run.lines(describe) } else { Vec::new() };
+    let lines = if has_lines { run.trace_lines(describe) } else { Vec::new() };
     // A panic leaves no evidence.
     let has_ended = run.evidence.is_ok();
     let mut driven = run.evidence.unwrap_or_default();
@@ -212,7 +237,7 @@ fn execute(
         if let Value::String(name) = serde_json::json!(plan.contract()) {
             report.events.insert(format!("contract_{name}"), 1);
         }
-        judge(&driven, &mut report);
+        driven.concern = judge(&driven, &mut report);
         report.requests = requests(&driven.evidence);
         measured.detector = Quality::measure(&driven.evidence);
         (measured.converged_ms, measured.period_ms) =
@@ -284,16 +309,18 @@ struct Driven {
     film: Vec<Value>,
     /// The time from the last fault until all replicas were equal.
     converged_ms: Option<u64>,
+    /// What the first finding is about, once the run is checked.
+    concern: Concern,
 }
 
-/// Adds the oracle's verdict and counts to `report`.
-fn judge(driven: &Driven, report: &mut Report) {
+/// Adds the oracle's verdict and counts to `report`. Returns what its first finding is about.
+fn judge(driven: &Driven, report: &mut Report) -> Concern {
     let (ledger, counted) = match oracle::judge(&driven.evidence) {
         Ok(judged) => judged,
         Err(malformed) => {
             report.verdict = Verdict::Harness;
             report.set_findings(vec![malformed.to_string().into()]);
-            return;
+            return Concern::General;
         }
     };
     for ((check, exemption), cases) in &ledger.cases {
@@ -305,7 +332,7 @@ fn judge(driven: &Driven, report: &mut Report) {
     report.events.insert("false_sibling".to_owned(), counted.false_siblings);
     report.events.insert("timed_answer".to_owned(), counted.timed_answers);
     let (violations, history) = (&ledger.violations, &driven.evidence.history);
-    Findings { violations, history, wrong: &driven.wrong, stuck: &driven.stuck }.write_to(report);
+    Findings { violations, history, wrong: &driven.wrong, stuck: &driven.stuck }.write_to(report)
 }
 
 fn requests(evidence: &Evidence) -> BTreeMap<String, Outcomes> {

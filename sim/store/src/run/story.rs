@@ -140,7 +140,7 @@ impl Story {
             }
         };
         let observed = Vec::from_iter(remains.trace.observations().iter().map(observe));
-        let story = crate::page::story(&plan, report, &remains.record());
+        let story = crate::page::story(&plan, report, &remains.record(&plan));
         let mut lines = Vec::new();
         let mut shown = Shown::default();
         // What nodes have done since the last line of the script.
@@ -231,7 +231,12 @@ impl Subject for Story {
 
     fn run(&self, plan: &ClusterPlan, keeping: subject::Keeping) -> (Report, Vec<String>) {
         let finished = self.perform(plan, keeping.into());
-        (finished.report, finished.lines)
+        let lines = finished.lines();
+        (finished.report, lines)
+    }
+
+    fn replay(&self, plan: &ClusterPlan, keeping: subject::Keeping) -> page::Replay {
+        self.perform(plan, keeping.into()).into_replay(plan)
     }
 
     fn story(&self, plan: &ClusterPlan) -> page::Story {

@@ -304,7 +304,7 @@ fn a_store_without_bugs_passes_under_all_faults() {
 fn the_final_reads_wait_until_the_nodes_must_have_recovered() {
     let (plan, store) = (canonical_plan(), OneMap { bug: Bug::None, map: Arc::default() });
     let ended = execute(&plan, Keeping::Nothing, Arc::new(store), None);
-    let evidence = ended.remains.record().evidence;
+    let evidence = ended.remains.record(&plan).evidence;
     let read = evidence.finals[0].read;
     let read = evidence.history.ops.iter().find(|op| op.id == read).unwrap();
     let earliest_ms = plan.length.faults_ms + super::budget::RECOVERED_MS;
@@ -340,8 +340,9 @@ fn canonical_plan() -> ClusterPlan {
 
 #[test]
 fn the_trace_of_the_canonical_plan_is_known() {
-    let super::Finished { report, lines: trace, .. } =
-        run_version(&canonical_plan(), Keeping::Trace, None);
+    let finished = run_version(&canonical_plan(), Keeping::Trace, None);
+    let trace = finished.lines();
+    let report = finished.report;
     assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation());
     // Packets, disk calls, single steps and times change with every detail of the code. The other
     // events do not.

@@ -19,6 +19,7 @@ use super::heal::{self, Healed};
 use super::operator::ring::Changes;
 use super::{Driven, budget, core, extras};
 use crate::events;
+use crate::evidence::Concern;
 use crate::evidence::Leftover;
 use crate::evidence::contract::Terms;
 use crate::evidence::core::Core;
@@ -254,6 +255,7 @@ impl run::Workload for Workload {
             tells_steps: abilities.tells_steps,
             film: film::end(),
             converged_ms: healed.converged_ms,
+            concern: Concern::General,
         }
     }
 }

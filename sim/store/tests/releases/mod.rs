@@ -37,7 +37,7 @@ fn commands_of_the_last_release_have_their_flags() {
     for line in fs::read_to_string(last.join("sim-flags.txt")).unwrap().lines() {
         let (command, flag) = line.strip_prefix("flag ").unwrap().split_once(": ").unwrap();
         let help = sim(&[]).args(command.split_whitespace()).arg("--help").output().unwrap();
-        let has_flag = text(&help).split([' ', ',', ']', '\n']).any(|word| word == flag);
+        let has_flag = text(&help).split([' ', ',', '.', ']', '\n']).any(|word| word == flag);
         assert!(help.status.success() && has_flag, "{line} is gone: {}", text(&help));
     }
 }

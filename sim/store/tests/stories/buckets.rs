@@ -70,7 +70,7 @@ fn a_register_keeps_what_a_majority_has_accepted(story: &mut Story) {
           n3 -> n2: Vote
           n1 -> n3: Reply
           n2 -> n3: Reply
-          n3 has its proposal for a key chosen
+          n3 has its proposal for cas/r0 chosen
         when n notes `proposal_chosen`: n1, n2 and n3 lose their power
         n notes `proposal_chosen`
         restart n

@@ -134,12 +134,16 @@ faults: [crash, '${SIGN:-}first_start']",
     // Two starts take more than `ready_timeout`.
     kill_at(3);
     project.expect(
-        "replay 'my app/plan.json' -v",
+        "replay 'my app/plan.json' -v --counts",
         0,
         &["just before db-1 creates /data/ready", "ready_wait_renewed"],
     );
     kill_at(2);
-    project.expect("START=9 replay 'my app/plan.json'", 2, &["aimed:first_start", "not ready"]);
+    project.expect(
+        "START=9 replay 'my app/plan.json' --counts",
+        2,
+        &["aimed:first_start", "not ready"],
+    );
     kill_at(4);
     project.expect("replay 'my app/plan.json'", 0, &["no_trigger"]);
     let is_drawn = |sign| {
@@ -174,7 +178,7 @@ duration: 20s",
     );
     project.plan(faults.collect(), 999);
     let parts = ["disk_lost_pending", "was seen last:", "> db-1  LPUSH jobs ", "incr.aof on db-1"];
-    let text = project.expect("replay 'my app/plan.json'", 1, &parts);
+    let text = project.expect("replay 'my app/plan.json' --counts", 1, &parts);
     assert!(!text.contains("lost in the power loss") && !text.contains("ack    #"), "{text}");
 }
 

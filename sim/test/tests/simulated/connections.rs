@@ -31,7 +31,7 @@ duration: 20s"#
     Some(project)
 }
 
-pub(super) const REPLAY: &str = "replay 'my app/plan.json'";
+pub(super) const REPLAY: &str = "replay 'my app/plan.json' --counts";
 
 /// Plans a power loss of the server at this time after a request has reached it.
 fn cut_power_in_a_request(project: &Project, after_ms: u64) -> Value {

@@ -94,7 +94,7 @@ duration: 20s");
     project.plan((0..).zip(&faults).map(|(id, (ms, what))| fault(id, *ms, what)).collect(), 99);
     // A file that nothing reads, and one that is read and has writes at the times of the acks.
     for (first, is_named) in [(":", false), ("cat notes", true)] {
-        let line = format!("'FIRST={first}' replay 'my app/plan.json'");
+        let line = format!("'FIRST={first}' replay 'my app/plan.json' --counts");
         let text = project.expect(&line, 1, &["the set has lost", "disk_lost_pending"]);
         assert!(text.contains("in the end no file has it") && !text.contains("ack    #"), "{text}");
         assert_eq!(text.contains("no bytes tie it to this failure"), is_named, "{first}: {text}");

@@ -32,7 +32,7 @@ faults: none",
         .status();
     assert!(built.unwrap().success());
     for case in ["monotonic 1000", "cpu 10000", "counter 10000", "pause 20000000"] {
-        let text = project.expect(&format!("'CASE={case}' replay 1"), 0, &[]);
+        let text = project.expect(&format!("'CASE={case}' replay 1 --counts"), 0, &[]);
         assert!(!text.contains("timed_work") && !text.contains("spin_count"), "{text}");
     }
     project.expect("'CASE=monotonic 1000' check-determinism --seeds 1..3", 0, &[]);

@@ -56,7 +56,7 @@ fn saved_plans_are_read_whole_and_keep_their_verdicts() {
             assert_eq!(old["expect"]["verdict"], "safety");
             // The report shows that a fault has met its aim or its step.
             let hit = if text.contains("\"aim\"") { "aimed:" } else { "\n  power_loss " };
-            project.expect("replay plan.json", 1, &["plan.json: safety", hit]);
+            project.expect("replay plan.json --counts", 1, &["plan.json: safety", hit]);
 
             old["mutant"] = Value::Null;
             project.write("../plan.json", &old.to_string());
@@ -113,6 +113,6 @@ fn commands_of_the_last_release_have_their_flags() {
     for line in read(last.join("test-flags.txt")).lines() {
         let (command, flag) = line.strip_prefix("flag ").unwrap().split_once(": ").unwrap();
         let help = project.expect(&format!("{command} --help"), 0, &[]);
-        assert!(help.split([' ', ',', ']', '\n']).any(|word| word == flag), "{line} is gone");
+        assert!(help.split([' ', ',', '.', ']', '\n']).any(|word| word == flag), "{line} is gone");
     }
 }

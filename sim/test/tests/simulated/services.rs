@@ -103,8 +103,8 @@ fn restart_says_which_exits_are_fine() {
         "services: { app: { command: sh -c 'sleep 15; exit $CODE', restart: $WHEN } }\nfaults: []";
     let project = Project::new(file);
     project.expect("WHEN=no CODE=1 replay 1", 3, &["app-1 ends with exit code 1."]);
-    project.expect("WHEN=always CODE=0 replay 1", 0, &["node_ended"]);
-    project.expect("WHEN=on-failure CODE=1 replay 1", 0, &["node_ended"]);
+    project.expect("WHEN=always CODE=0 replay 1 --counts", 0, &["node_ended"]);
+    project.expect("WHEN=on-failure CODE=1 replay 1 --counts", 0, &["node_ended"]);
     project.expect("WHEN=on-failure CODE=0 replay 1", 3, &["leaves it down"]);
 }
 

@@ -81,7 +81,7 @@ exec redis-server --protected-mode no --hz 1 --min-replicas-to-write $lacks",
         0,
     );
     let replay = "replay 'my app/plan.json'";
-    project.expect(&format!("FIRST=1 LATER=3 {replay}"), 0, &["never-worked"]);
+    project.expect(&format!("FIRST=1 LATER=3 {replay} --counts"), 0, &["never-worked"]);
     project.expect(
         &format!("FIRST=123 LATER=13 {replay}"),
         2,

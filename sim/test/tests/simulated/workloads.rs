@@ -50,7 +50,7 @@ fn a_narrow_link_does_not_fail_the_last_read_of_a_large_set() {
     plan["operations"].as_array_mut().unwrap().retain(|one| one["op"].get("add").is_some());
     plan["links"]["clients"]["bandwidth_bytes_per_s"] = 500.into();
     project.write("plan.json", &plan.to_string());
-    project.expect("replay 'my app/plan.json'", 0, &["all ok"]);
+    project.expect("replay 'my app/plan.json'", 0, &["plan.json: ok"]);
 }
 
 #[test]

@@ -29,6 +29,7 @@ use crate::rpc::message::{self, Exchanged, RequestHead};
 use crate::rpc::{CallError, Peer};
 use crate::runtime::{mutant, rare, time};
 use crate::service::cluster::calls;
+use crate::service::replica::object_word;
 use crate::storage::watermarks::ByPartition;
 use crate::storage::{LocalCopy, ReadError};
 
@@ -339,6 +340,10 @@ impl Session {
         let mut others = Vec::new();
         for (key, object) in objects {
             steps.add(key.size_bytes() + object.size_bytes()).await;
+            if event::ARE_READ {
+                let from = event::Member::named(self.peer.name());
+                event::ExchangeReceived { object: object_word(&key, &object), from }.note();
+            }
             if mutant("pulled-objects-are-not-merged") {
                 continue;
             }

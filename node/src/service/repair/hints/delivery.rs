@@ -123,6 +123,11 @@ impl Task {
             let Some(failed) = Machine::redirect(self, delivery) else { return };
             delivery = failed;
         }
+        if result.is_err() {
+            super::note_key(&delivery.key);
+            let owner = event::Member::named(&delivery.owner);
+            event::HintFailed { key: delivery.key.token(), owner }.note();
+        }
         let is_removed = machine.answered(self, &delivery, result.is_ok(), time::now());
         let Delivery { owner, key, route, .. } = delivery;
         if is_removed {

@@ -134,8 +134,7 @@ function needed() {
           ? make("details", {}, make("summary", {}, "The other faults"),
             make("ul", {}, ...data.faults.slice(FAULTS_SHOWN).map(fault)))
           : null,
-        make("h3", {}, "Requests"),
-        data.requests.length > 0 ? items(data.requests) : make("p", {}, "None.")),
+        ...data.requests.length > 0 ? [make("h3", {}, "Requests"), items(data.requests)] : []),
       make("div", {}, make("h3", {}, "Settings"), items(data.settings))));
 }
 
@@ -170,11 +169,12 @@ function counterexample() {
 function life() {
   if (data.life.length === 0) return null;
   const section = make("section", {},
-    make("h2", {}, data.key ? "History of the write" : "What happened to the cluster"));
+    make("h2", {}, data.key ? `What happened to ${data.key}` : "What happened"));
   section.append(make("p", { class: "soft" },
-    `${data.about_life} Click on a line to see that moment in the diagram.`));
+    data.about_life, data.has_trace ? " Click on a line to see that moment in the diagram." : ""));
   const step = ({ t, who, text, tone }) => make("li", {}, make("button", {
     class: tone,
+    disabled: !data.has_trace,
     onclick: () => {
       diagram.show(t / 1000);
       jump(t);
@@ -332,7 +332,7 @@ function show() {
   diagram = new Diagram(data.diagram);
   const story = data.has_trace
     ? [counterexample(), life(), diagram.element, beliefs(), operators(), difference()]
-    : [make("p", {}, "The run ended early, so no event of it is left. The commands below help.")];
+    : [life() ?? make("p", {}, "This run has left no events. The commands below help.")];
   const sections = [
     verdict(), evidence(), sequence(), needed(), causality(), ...story, commands(),
   ];

@@ -85,7 +85,7 @@ impl When {
         Self::new(nodes, call, Doing::Disk)
     }
 
-    /// One of `machines` has just noted the event with this name, which `replay -v` shows.
+    /// One of `machines` has just noted the event with this name, which `replay -vv` shows.
     pub fn event(machines: &str, name: &str) -> Self {
         Self::new(machines, name, Doing::Event)
     }

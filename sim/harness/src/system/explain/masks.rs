@@ -3,7 +3,7 @@
 //! Names and digests stay as they are, since later runs compare them. The patterns name each field,
 //! so that a new one does not compile before it has its place here.
 
-use crate::page::Story;
+use crate::page::{Story, TraceLine};
 use crate::report::{Finding, Report};
 
 /// Data that has free text.
@@ -31,6 +31,16 @@ impl<T: Mask> Mask for Vec<T> {
         for item in self {
             item.mask();
         }
+    }
+}
+
+impl Mask for TraceLine {
+    fn mask(&mut self) {
+        let Self { raw, words, keys, at_ns: _, machine: _, epoch: _, place: _, is_detail: _ } =
+            self;
+        raw.mask();
+        words.mask();
+        keys.mask();
     }
 }
 

@@ -5,6 +5,7 @@ use std::any::Any;
 use starling_events::world;
 use starling_world::trace;
 
+use crate::page::TraceLine;
 use crate::page::{Interval, seconds};
 use crate::report::steps::Doubt;
 use crate::report::{Finding, Report, Verdict};
@@ -55,7 +56,7 @@ impl Found {
 }
 
 impl Checked {
-    pub(crate) fn report_and_lines(self, keeping: Keeping) -> (Report, Vec<String>) {
+    pub(crate) fn report_and_lines(self, keeping: Keeping) -> (Report, Vec<TraceLine>) {
         let describe = |event: &trace::Event| {
             let call = self.calls.get(event.a as usize);
             match event.kind {
@@ -67,7 +68,7 @@ impl Checked {
             }
         };
         let has_lines = matches!(keeping, Keeping::Trace | Keeping::TraceAndLogs);
-        let lines = if has_lines { self.run.lines(describe) } else { Vec::new() };
+        let lines = if has_lines { self.run.trace_lines(describe) } else { Vec::new() };
         (self.run.report, lines)
     }
 

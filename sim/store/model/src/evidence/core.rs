@@ -1,5 +1,6 @@
 //! Evidence about the phase with a healthy core, and about the end of its outages.
 
+use super::Concern;
 use crate::machine::NodeNo;
 
 /// The phase in which outages are the only faults.
@@ -36,9 +37,25 @@ pub struct Wait {
     /// The time that the manual gives it.
     pub bound_ns: u64,
     /// When it was last seen undone, and what was missing then.
-    pub undone: Option<(u64, starling_harness::report::Finding)>,
+    pub undone: Option<(u64, Missing)>,
     /// What the harness saw that rules it out, as the name of an exemption.
     pub obstacle: Option<&'static str>,
+}
+
+/// What has not happened yet.
+#[derive(Clone, Debug, Default)]
+pub struct Missing {
+    /// The same as a part of a sentence.
+    pub text: String,
+    /// The key that it is about. The history may lack it, since the harness has keys of its own.
+    pub key: Option<String>,
+    pub concern: Concern,
+}
+
+impl From<String> for Missing {
+    fn from(text: String) -> Self {
+        Self { text, ..Self::default() }
+    }
 }
 
 /// What must happen in time.

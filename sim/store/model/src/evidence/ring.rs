@@ -122,8 +122,11 @@ impl Evidence {
 
     /// The times at whose ends `node` got a directory from their starts. That of time 0 is empty.
     pub fn replacements(&self, node: NodeNo) -> impl Iterator<Item = &Disturbance> {
-        let faults = [Effect::RolledBack.on(node), Effect::SilentLoss.on(node)];
-        self.disturbances.iter().filter(move |d| faults.contains(&d.fault))
+        // The kind comes first, since it is cheap to compare and rules nearly all out.
+        self.disturbances.iter().filter(move |d| {
+            matches!(d.fault.what, Effect::RolledBack | Effect::SilentLoss)
+                && d.fault == d.fault.what.on(node)
+        })
     }
 
     /// True if `node` heard of its removal at this time. That counts as an empty directory, but it

@@ -32,6 +32,7 @@ use std::collections::BTreeMap;
 use super::knowledge::disaster;
 use super::knowledge::old_ring::{LEARNED_NS, is_unaware, was_calm};
 use super::steps::first_of;
+use crate::evidence::Concern;
 use crate::evidence::Evidence;
 use crate::evidence::{Cleared, Health, Held, Listed, Membership, RingTaken, Rings, View};
 use crate::oracle::{Check, Invariant, Ledger};
@@ -57,13 +58,16 @@ pub(super) fn check(evidence: &Evidence, found: &mut Ledger) {
     for view in &membership.views {
         let missed = missed(membership, view).or_else(|| differs(first, view));
         found.count(AGREEMENT, None);
-        report(found, AGREEMENT, missed);
+        if let Some(problem) = missed {
+            found.report_words(AGREEMENT, problem);
+        }
     }
 }
 
-fn report(found: &mut Ledger, check: Check, problem: Option<String>) {
-    let Some(explanation) = problem else { return };
-    found.report_words(check, explanation);
+/// Reports a problem with the replicas of `partition`.
+fn report(found: &mut Ledger, check: Check, at_ns: u64, partition: u64, problem: String) {
+    let partition = u32::try_from(partition).ok();
+    found.report_at(check, at_ns, problem).concerns(Concern::Ring { partition });
 }
 
 /// Two rings with the same number.
@@ -77,7 +81,9 @@ fn two_rings(evidence: &Evidence, found: &mut Ledger) {
                 "{} and {} took different rings with the number {}.",
                 one.node, ring.node, ring.number
             );
-            return report(found, ONE_RING, Some(problem));
+            let concern = Concern::Ring { partition: None };
+            found.report_at(ONE_RING, ring.at_ns, problem).concerns(concern);
+            return;
         }
     }
 }
@@ -156,7 +162,7 @@ fn two_holders(evidence: &Evidence, found: &mut Ledger) {
                 "from {} ns on, {} held replica {} of partition {}, and {} held it until {until}.",
                 held.from_ns, held.node, held.replica, held.partition, before.node,
             );
-            report(found, ONE_HOLDER, Some(problem));
+            report(found, ONE_HOLDER, held.from_ns, held.partition, problem);
         }
     }
 }
@@ -214,7 +220,7 @@ fn cleared_early(evidence: &Evidence, found: &mut Ledger) {
             "at {at_ns} ns, {node} began to remove replica {} of partition {partition}, and {then}.",
             own.replica,
         );
-        report(found, HELD_ELSEWHERE, Some(problem));
+        report(found, HELD_ELSEWHERE, *at_ns, *partition, problem);
     }
 }
 

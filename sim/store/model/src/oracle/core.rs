@@ -19,9 +19,10 @@
 use super::steps::first_of;
 use super::story::seconds;
 use super::{Check, Invariant, Ledger};
+use crate::evidence::Concern;
 use crate::evidence::Effect;
 use crate::evidence::Evidence;
-use crate::evidence::core::{Awaited, Core, Missed, Wait};
+use crate::evidence::core::{Awaited, Core, Missed, Missing, Wait};
 use crate::evidence::network::Incident;
 use crate::evidence::registers::RegisterStep;
 use crate::evidence::{Note, Noted};
@@ -58,20 +59,31 @@ pub(super) fn check(evidence: &Evidence, found: &mut Ledger) {
         let late =
             wait.undone.as_ref().filter(|_| at_ns > wait.from_ns + bound_ns).map(|(_, missing)| {
                 let [at, bound, from] = [at_ns, bound_ns, wait.from_ns].map(seconds);
-                format!("at {at}, {missing}. That was due within {bound} from {from}")
+                format!("at {at}, {}. That was due within {bound} from {from}", missing.text)
             });
         if !found.count(check, exemption(evidence, core, wait, at_ns)) {
             continue;
         }
         if let Some(wrong) = late.or_else(|| unhinted(evidence, core, wait)) {
             let explanation = format!("{wrong}. {}", circumstances(core));
-            let key = wait.undone.as_ref().and_then(|(_, missing)| missing.key.as_ref());
-            let key = key.and_then(|name| evidence.history.key_called(name));
-            found.report_at(check, at_ns, explanation).about(key);
+            let violation = found.report_at(check, at_ns, explanation);
+            let Missing { key, concern, .. } = subject(evidence, core, wait);
+            violation.key = key.as_ref().and_then(|name| evidence.history.key_called(name));
+            violation.harness_key = key.filter(|_| violation.key.is_none());
+            violation.concern = concern;
         } else if at_ns > wait.from_ns + wait.bound_ns {
             found.count_late(check);
         }
     }
+}
+
+/// What a `wait` that has failed is about. A missed write may fail without ever being late.
+fn subject(evidence: &Evidence, core: &Core, wait: &Wait) -> Missing {
+    if let Some((write, _)) = missed(evidence, core, wait) {
+        let concern = Concern::Hints { holder: None, owner: write.owner };
+        return Missing { key: Some(write.key.clone()), concern, ..Missing::default() };
+    }
+    wait.undone.as_ref().map(|(_, missing)| missing.clone()).unwrap_or_default()
 }
 
 /// The write that `wait` is for, and what nodes have noted since it began.

@@ -46,6 +46,7 @@ mod outages;
 use std::collections::BTreeSet;
 
 use super::story::seconds;
+use crate::evidence::Concern;
 use crate::evidence::Evidence;
 use crate::evidence::core::Core;
 use crate::evidence::{
@@ -142,11 +143,13 @@ impl Watch<'_> {
                 for observer in self.running(span).filter(|observer| observer.node != node) {
                     if self.is_unaware(observer, node, span.to_ns) && unaware.insert(observer.node)
                     {
-                        found.report_at(
-                            FOUND,
-                            span.to_ns,
-                            self.accuse_unaware(observer, node, dead, span),
-                        );
+                        found
+                            .report_at(
+                                FOUND,
+                                span.to_ns,
+                                self.accuse_unaware(observer, node, dead, span),
+                            )
+                            .concerns(Concern::Member { observer: observer.node, member: node });
                     }
                 }
             }
@@ -364,7 +367,7 @@ impl Watch<'_> {
             belief.state.word(),
             seconds(at_ns),
             seconds(bound_ns),
-        ));
+        )).concerns(Concern::Member { observer: belief.observer, member: belief.subject });
     }
 
     /// True if something was wrong with the node itself.
@@ -422,7 +425,7 @@ impl Watch<'_> {
                     state.map_or("unknown", Health::word),
                     seconds(observer.start_ns.max(subject.start_ns)),
                     seconds(bound_ns),
-                ));
+                )).concerns(Concern::Member { observer: observer.node, member: subject.node });
             }
         }
     }

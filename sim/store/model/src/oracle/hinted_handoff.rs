@@ -32,6 +32,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::steps::{first_of, recovered_ns};
 use super::story::seconds;
+use crate::evidence::Concern;
 use crate::evidence::Evidence;
 use crate::evidence::calm::after_running;
 use crate::evidence::{Effect, Fault, HintChange, HintNote, Hints, KeyIndex, Noted, Target};
@@ -53,13 +54,15 @@ pub(super) fn check(evidence: &Evidence, found: &mut Ledger) {
     let holders: BTreeSet<_> = hints.steps.iter().map(|step| (step.holder, step.owner)).collect();
     found.count_many(DRAINED, hints.left.is_none().then_some("run-ended"), holders.len() as u64);
     for left in hints.left.iter().flatten().filter(|left| left.count > 0) {
-        found.report_words(
-            DRAINED,
-            format!(
-                "after healing, {} still holds {} hints for {}, which is up.",
-                left.holder, left.count, left.owner
-            ),
-        );
+        found
+            .report_words(
+                DRAINED,
+                format!(
+                    "after healing, {} still holds {} hints for {}, which is up.",
+                    left.holder, left.count, left.owner
+                ),
+            )
+            .concerns(Concern::Hints { holder: Some(left.holder), owner: left.owner });
     }
     let mut places: BTreeMap<Place, Vec<&HintNote>> = BTreeMap::new();
     for step in &hints.steps {
@@ -70,6 +73,10 @@ pub(super) fn check(evidence: &Evidence, found: &mut Ledger) {
         case.judge_end(steps, found);
         case.judge_age(steps, found);
     }
+}
+
+const fn concern(step: &HintNote) -> Concern {
+    Concern::Hints { holder: Some(step.holder), owner: step.owner }
 }
 
 struct Case<'a> {
@@ -94,7 +101,7 @@ impl Case<'_> {
             last.owner,
             self.evidence.history.key_name(last.key),
             seconds(last.at_ns),
-        )).about(last.key);
+        )).concerns(concern(last)).about(last.key);
     }
 
     /// Applies rule 3: the oldest part of what expired was old enough.
@@ -166,7 +173,7 @@ impl Case<'_> {
                 seconds(aged_ns),
                 seconds(self.hints.age_ns),
             ),
-        ).about(step.key);
+        ).concerns(concern(step)).about(step.key);
     }
 
     /// Says which fault may have kept the hint out of the holder's log, or taken it from there.

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use super::Invariant;
-use crate::evidence::{KeyIndex, OpId};
+use crate::evidence::{Concern, KeyIndex, OpId};
 
 /// One check of an invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,6 +54,9 @@ pub struct Violation {
     pub check: Check,
     /// The key; `None`: it concerns none.
     pub key: Option<KeyIndex>,
+    /// In place of `key`: one that only the harness writes, so that the history lacks it.
+    pub harness_key: Option<String>,
+    pub concern: Concern,
     /// The operations that prove it, the accused one first.
     pub ops: Vec<OpId>,
     /// One paragraph: what was promised, what happened, and why nothing excuses it.
@@ -77,7 +80,22 @@ pub struct Ledger {
 impl Violation {
     /// A violation that concerns no key and no operation.
     pub fn new(check: Check, explanation: String) -> Self {
-        Self { check, key: None, ops: Vec::new(), explanation, story: Vec::new(), at_ns: None }
+        Self {
+            check,
+            key: None,
+            harness_key: None,
+            concern: Concern::General,
+            ops: Vec::new(),
+            explanation,
+            story: Vec::new(),
+            at_ns: None,
+        }
+    }
+
+    /// Names what it is about beside its key, so that its page follows that.
+    pub(crate) const fn concerns(&mut self, concern: Concern) -> &mut Self {
+        self.concern = concern;
+        self
     }
 
     /// Names the key that it is about, so that its page follows that key.

@@ -50,7 +50,7 @@ impl<'a> Story<'a> {
     ) -> Violation {
         let story = self.tell(key, &ops);
         let explanation = format!("key {}: {explanation}", self.evidence.history.key_name(key));
-        Violation { check, key: Some(key), ops, explanation, story, at_ns: None }
+        Violation { key: Some(key), ops, story, ..Violation::new(check, explanation) }
     }
 
     /// Every operation that wrote or showed `value`, on any key.

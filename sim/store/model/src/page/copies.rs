@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Event;
-use crate::events::node::{CopyChanged, SiblingDropped, SiblingHeld};
+use crate::events::node::{CopyChanged, SiblingDropped, SiblingHeld, SiblingHinted};
 
 /// One change of a node's copy: the words of dots.
 #[derive(Debug, PartialEq, Eq)]
@@ -34,4 +34,11 @@ pub(super) fn last_held(events: &[Event], word: u64) -> BTreeMap<u32, BTreeSet<u
         |event: &Event| CopyChanged::unpack(event.packed()).is_some_and(|e| e.key.0 == word);
     let changes = events.iter().enumerate().filter(|(_, event)| is_of_key(event));
     changes.map(|(at, event)| (event.machine, Change::read(&events[at..]).now)).collect()
+}
+
+/// The words of the dots in the hint that has grown in the first of `events`. A `sibling_hinted`
+/// follows that event for each of them.
+pub(super) fn hinted(events: &[Event]) -> Vec<u64> {
+    let siblings = events[1..].iter().map(Event::packed).map_while(SiblingHinted::unpack);
+    siblings.map(|sibling| sibling.write.0).collect()
 }

@@ -5,11 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use starling_harness::page::split;
 use starling_harness::report::Finding;
 
-use crate::evidence::{KeyIndex, Kind, OpId, Operation, Outcome};
+use crate::events::{match_event, node, world};
+use crate::evidence::{Concern, KeyIndex, Kind, OpId, Operation, Outcome};
+use crate::machine::NodeNo;
+
+use crate::oracle::Invariant;
 
 use super::Event;
-use super::copies::last_held;
-use super::names::{Names, Write, dots, list};
+use super::copies::{hinted, last_held};
+use super::names::{Names, Write, Written, dots, list};
 
 /// The most writes that a page follows.
 const WRITES_MAX: usize = 4;
@@ -33,11 +37,33 @@ pub(super) struct Focus {
     pub(super) is_lost: bool,
     /// The requests that prove the violation.
     pub(super) ops: BTreeSet<OpId>,
+    pub(super) concern: Concern,
+    /// When the failure has shown. `None`: at the end of the run.
+    pub(super) at_ns: Option<u64>,
+    /// True if replicas have not become equal, so that their repair belongs to the story.
+    pub(super) is_about_repair: bool,
+}
+
+/// What a holder has last put into its hint of one key.
+#[derive(Default)]
+struct Hint {
+    /// `None`: it has dropped the hint.
+    since_ns: Option<u64>,
+    dots: Vec<u64>,
 }
 
 impl Focus {
     pub(super) fn new(names: &Names<'_>, lead: Option<&Finding>) -> Self {
         let mut focus = lead.map(|lead| Self::of(names, lead)).unwrap_or_default();
+        if let Some(panic) = names.record.events.iter().find(|one| one.kind == world::Panic::NAME)
+            && names.is_node(panic.machine)
+        {
+            focus.concern = Concern::Node(NodeNo(panic.machine));
+            focus.at_ns = Some(panic.at_ns);
+        }
+        if let Concern::Hints { holder, owner } = focus.concern {
+            focus.follow_hint(names, holder, owner);
+        }
         let words = &names.words;
         if let Some(key) = focus.key {
             let token = words.sharing.iter().find(|(_, keys)| keys.contains(&key));
@@ -47,27 +73,72 @@ impl Focus {
         if focus.dots.is_empty() {
             focus.dots = focus.unequal(names);
         }
-        if focus.dots.is_empty() {
+        if focus.dots.is_empty() && focus.key.is_some() {
             // All copies are gone, or none was ever made: a hint may tell more.
-            let ops = &names.record.evidence.history.ops;
-            let is_of_key = |write: &Write| {
-                write.op.is_some_and(|id| Some(ops[id.0 as usize].key) == focus.key)
-            };
-            let found = names.writes().filter(|(_, write)| is_of_key(write));
+            let found = names.writes().filter(|(_, write)| write.key == focus.key);
             focus.dots = found.map(|(dot, _)| dot).take(WRITES_MAX).collect();
         }
         focus
     }
 
-    /// True for an event of the key.
-    pub(super) fn is_about(&self, event: &Event) -> bool {
+    /// True for an event that may be about the key.
+    pub(super) fn is_about(&self, names: &Names<'_>, event: &Event) -> bool {
         [self.token, self.word].contains(&Some(event.a))
+            && self.key.is_some_and(|key| names.keys_of(event).contains(&key))
+    }
+
+    /// True if the failure may come from how nodes store the key, and not from how they spread it.
+    pub(super) fn is_about_storage(&self) -> bool {
+        self.concern == Concern::General && !self.is_about_repair
+    }
+
+    /// The events up to the failure.
+    pub(super) fn events_before<'a>(&self, names: &Names<'a>) -> &'a [Event] {
+        let events = &names.record.events;
+        let until_ns = self.at_ns.unwrap_or(u64::MAX);
+        &events[..events.partition_point(|event| event.at_ns <= until_ns)]
+    }
+
+    /// Follows the writes in one hint for `owner`: the last hint of the key, or without a key the
+    /// oldest one that is left at the failure.
+    fn follow_hint(&mut self, names: &Names<'_>, holder: Option<NodeNo>, owner: NodeNo) {
+        // Hints for a remote datacenter name no node.
+        let is_owner = |word: u64| names.words.nodes.get(&word).is_none_or(|node| *node == owner);
+        let mut hints: BTreeMap<KeyIndex, Hint> = BTreeMap::new();
+        let events = self.events_before(names);
+        for (at, event) in events.iter().enumerate() {
+            if holder.is_some_and(|holder| holder.0 != event.machine) {
+                continue;
+            }
+            let Some(key) = names.keys_of(event).first().copied() else { continue };
+            match_event!(event.packed(), {
+                node::HintGrown { owner } if is_owner(owner.0) => {
+                    let hint = hints.entry(key).or_default();
+                    hint.since_ns.get_or_insert(event.at_ns);
+                    hint.dots = hinted(&events[at..]);
+                },
+                node::HintDelivered { owner }
+                | node::HintExpired { owner }
+                | node::HintReresolved { owner } if is_owner(owner.0) => {
+                    hints.entry(key).or_default().since_ns = None;
+                },
+                _ => {},
+            });
+        }
+        let left = hints.iter().filter_map(|(key, hint)| Some((hint.since_ns?, *key)));
+        self.key = self.key.or(left.min().map(|(_, key)| key));
+        if let Some(hint) = self.key.and_then(|key| hints.get(&key)) {
+            self.dots = hint.dots.iter().copied().take(WRITES_MAX).collect();
+        }
     }
 
     fn of(names: &Names<'_>, lead: &Finding) -> Self {
         let mut focus = Self {
             key: key_of(names, lead),
             ops: lead.requests.iter().copied().map(OpId).collect(),
+            concern: names.record.concern,
+            at_ns: lead.at_ns,
+            is_about_repair: lead.invariant.as_deref() == Some(Invariant::Convergence.name()),
             ..Self::default()
         };
         let check = lead.label().unwrap_or_default();
@@ -82,18 +153,19 @@ impl Focus {
         focus
     }
 
-    /// The writes that some home replicas hold in the end and others do not.
+    /// The writes that some home replicas hold at the failure and others do not.
     fn unequal(&self, names: &Names<'_>) -> BTreeSet<u64> {
         let finals = &names.record.evidence.finals;
-        let held: Vec<BTreeSet<u64>> = match finals.iter().find(|state| Some(state.key) == self.key)
-        {
+        // A step of a node may fail long before the end.
+        let is_at_end = self.at_ns.is_none() || !self.ops.is_empty();
+        let state = finals.iter().find(|state| is_at_end && Some(state.key) == self.key);
+        let held: Vec<BTreeSet<u64>> = match state {
             Some(state) => {
                 let copies = state.copies.iter();
                 copies.map(|copy| dots(copy.bytes.as_deref()).into_iter().collect()).collect()
             }
-            // The run was cut short.
             None => {
-                let last = self.word.map(|word| last_held(&names.record.events, word));
+                let last = self.word.map(|word| last_held(self.events_before(names), word));
                 last.into_iter().flat_map(BTreeMap::into_values).collect()
             }
         };
@@ -145,7 +217,7 @@ fn short(names: &Names<'_>, lead: &Finding) -> Option<(String, String)> {
 }
 
 fn key_of(names: &Names<'_>, lead: &Finding) -> Option<KeyIndex> {
-    names.record.evidence.history.key_called(lead.key.as_ref()?)
+    names.key_called(lead.key.as_ref()?)
 }
 
 /// The requests that prove the violation.
@@ -162,7 +234,7 @@ fn sent(names: &Names<'_>, lead: &Finding, count: usize) -> Vec<BTreeSet<u64>> {
         found.take(WRITES_MAX).collect()
     };
     let of_request = |op: &Operation| match op.kind {
-        Kind::Put { value } => Some(dots(&|write| write.value == Some(value))),
+        Kind::Put { value } => Some(dots(&|write| write.what == Written::Value(value))),
         Kind::Delete => Some(dots(&|write| write.op == Some(op.id))),
         Kind::Get => None,
     };
@@ -177,7 +249,7 @@ fn sent(names: &Names<'_>, lead: &Finding, count: usize) -> Vec<BTreeSet<u64>> {
         | Outcome::Refused { .. }
         | Outcome::Unknown { .. } => None,
     });
-    shown.map(|value| dots(&|write| write.value == Some(value))).into_iter().collect()
+    shown.map(|value| dots(&|write| write.what == Written::Value(value))).into_iter().collect()
 }
 
 /// What the home replicas of the key hold in the end: "n1 holds v9; n2 and n3 hold nothing".

@@ -13,22 +13,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::events::world::{self, Label};
-use crate::events::{clients, match_event, node};
+use crate::events::{clients, match_event, node, world};
 use crate::evidence::{Kind, OpId, Operation, Outcome};
 use crate::oracle::{answer, request};
 
 use super::Event;
-use super::cluster::cluster;
-use super::copies::Change;
+use super::copies::{Change, hinted};
 use super::focus::{Focus, ends};
-use super::names::{Names, Write, dots, list};
-use super::step::{Step, Tone, shorten};
+use super::messages::{Cause, Delivery, Inbox};
+use super::names::{Names, Written, dots, list};
+use super::step::{Step, Tone};
 use super::words::words;
+
+/// A node merges an object within this time of its arrival, unless its disk stalls.
+const MERGE_NS: u64 = 5_000_000_000;
 
 /// The steps in the life of the writes that `focus` follows.
 pub(super) fn life(names: &Names<'_>, focus: &Focus) -> Vec<Step> {
-    let Some(token) = focus.token else { return cluster(names) };
+    let Some(token) = focus.token else { return Vec::new() };
     let mut life = Life {
         names,
         focus,
@@ -40,14 +42,17 @@ pub(super) fn life(names: &Names<'_>, focus: &Focus) -> Vec<Step> {
         unsynced: BTreeSet::new(),
         restarted: BTreeSet::new(),
         hints: BTreeMap::new(),
-        hinting: BTreeSet::new(),
-        heard: BTreeMap::new(),
+        objects: BTreeMap::new(),
+        unstored: Vec::new(),
+        recovered: BTreeMap::new(),
+        inbox: Inbox::default(),
         steps: Vec::new(),
     };
     let events = &names.record.events;
     for at in 0..events.len() {
         life.take(&events[at..]);
     }
+    life.tell_unstored();
     let end_ns = events.last().map_or(0, |event| event.at_ns);
     if focus.is_lost {
         life.end(end_ns);
@@ -55,7 +60,8 @@ pub(super) fn life(names: &Names<'_>, focus: &Focus) -> Vec<Step> {
     if let Some(text) = ends(names, focus.key) {
         life.steps.push(Step { at_ns: end_ns, who: "all".to_owned(), text, tone: Tone::Plain });
     }
-    shorten(life.steps)
+    life.steps.sort_by_key(|step| step.at_ns);
+    life.steps
 }
 
 struct Life<'a> {
@@ -76,32 +82,52 @@ struct Life<'a> {
     restarted: BTreeSet<u32>,
     /// The followed dots in each hint, by its holder and its owner's word.
     hints: BTreeMap<(u32, u64), BTreeSet<u64>>,
-    /// The followed dots in the hint that is being stored.
-    hinting: BTreeSet<u64>,
-    /// The last sender of data that each node heard, and when.
-    heard: BTreeMap<u32, (u64, u32)>,
+    /// The followed dots in each copy that any node has had, by the word of that object.
+    objects: BTreeMap<u64, BTreeSet<u64>>,
+    /// The messages with followed writes that their receivers lacked, and have not stored since.
+    unstored: Vec<Offer>,
+    /// The number of hints that the last process of each node has found in its log.
+    recovered: BTreeMap<u32, usize>,
+    inbox: Inbox,
     steps: Vec<Step>,
+}
+
+/// A message that has brought followed writes to a node that lacked them.
+struct Offer {
+    at_ns: u64,
+    machine: u32,
+    dots: BTreeSet<u64>,
+    delivery: Delivery,
 }
 
 impl Life<'_> {
     /// Takes the first of `events`.
     fn take(&mut self, events: &[Event]) {
         let event = &events[0];
-        let of_key = self.focus.is_about(event);
+        let of_key = self.focus.is_about(self.names, event);
+        if let Some(delivery) = self.inbox.take(event) {
+            self.offered(event, delivery);
+        }
         match_event!(event.packed(), {
             clients::ClientPut { op } | clients::ClientDelete { op } => self.asked(event, op),
             clients::ClientGot { op }
             | clients::ClientRefused { op }
             | clients::ClientUnsure { op } => self.answered(event, op),
             world::ClientAcked { op } => self.answered(event, OpId(op)),
-            world::PacketDelivered { route: (from, _), label } if label.sort == Label::DATA => {
-                self.heard.insert(event.machine, (event.at_ns, from));
-            },
             node::CopyChanged if of_key => self.changed(events),
-            node::SiblingHinted { write } if of_key && self.focus.dots.contains(&write.0) => {
-                self.hinting.insert(write.0);
+            node::CopyDigested { digest } => self.digested(&events[1..], digest.0),
+            node::HintGrown { owner } if of_key => self.hinted(events, owner.0),
+            node::HintSent { owner } if of_key => {
+                self.with_hint(event, owner.0, Tone::Plain, "sends its hint");
             },
-            node::HintStored { owner } if of_key => self.hinted(event, owner.0),
+            node::HintFailed { owner } if of_key => {
+                self.with_hint(event, owner.0, Tone::Less, "gets no ack for its hint");
+            },
+            node::HintRefused | node::OldHintKept | node::HintEndRefused if of_key => {
+                self.tell(event, Tone::Less, words(self.names, event));
+            },
+            node::HintRecovered => *self.recovered.entry(event.machine).or_default() += 1,
+            node::HintsOpened => self.hints_opened(event),
             node::HintDelivered { owner }
             | node::HintExpired { owner }
             | node::HintReresolved { owner } if of_key => self.unhinted(event, owner.0),
@@ -125,7 +151,8 @@ impl Life<'_> {
                 let what = self.names.list(self.focus.dots.iter().copied());
                 self.tell(event, Tone::Wrong, format!("acks a copy, but does not hold {what}"));
             },
-            node::MemtableFlushed if self.in_memory.remove(&event.machine) => {
+            node::MemtableFlushed
+                if self.in_memory.remove(&event.machine) && self.focus.is_about_storage() => {
                 self.tell(event, Tone::Plain, words(self.names, event));
             },
             world::DiskSync => {
@@ -148,15 +175,79 @@ impl Life<'_> {
         });
     }
 
-    /// Takes a hint that a node stored. The notes of its siblings came right before.
-    fn hinted(&mut self, event: &Event, owner: u64) {
-        let dots = std::mem::take(&mut self.hinting);
+    /// Takes the `digest` of the copy whose change begins with the first of `events`.
+    fn digested(&mut self, events: &[Event], digest: u64) {
+        let Some(change) = events.first().filter(|next| Some(next.a) == self.focus.word) else {
+            return;
+        };
+        let followed = Change::read(events).now.intersection(&self.focus.dots).copied().collect();
+        self.objects.insert(change.a ^ digest, followed);
+    }
+
+    /// Takes the object that a message has brought.
+    fn offered(&mut self, event: &Event, delivery: Delivery) {
+        let Some(brought) = self.objects.get(&event.a) else { return };
+        let machine = event.machine;
+        let held = self.held.get(&machine);
+        let is_new = |dot: &u64| {
+            !held.is_some_and(|held| held.contains(dot)) && !self.dropped.contains(&(machine, *dot))
+        };
+        let dots: BTreeSet<u64> = brought.iter().copied().filter(is_new).collect();
+        if !dots.is_empty() {
+            self.unstored.push(Offer { at_ns: event.at_ns, machine, dots, delivery });
+        }
+    }
+
+    /// Tells the messages whose writes were not stored.
+    fn tell_unstored(&mut self) {
+        for Offer { at_ns, machine, dots, delivery } in std::mem::take(&mut self.unstored) {
+            let what = self.names.list(dots);
+            let source = Cause::Message(delivery).source(self.names).unwrap_or_default();
+            let text = format!("receives {what} in {source}, and does not store it");
+            self.steps.push(Step {
+                at_ns,
+                who: self.names.machine(machine),
+                text,
+                tone: Tone::Less,
+            });
+        }
+    }
+
+    /// Takes the hint that has grown in the first of `events`.
+    fn hinted(&mut self, events: &[Event], owner: u64) {
+        let event = &events[0];
+        let mut dots = BTreeSet::from_iter(hinted(events));
+        dots.retain(|dot| self.focus.dots.contains(dot));
         let hint = self.hints.entry((event.machine, owner)).or_default();
         let is_new = !dots.is_subset(hint);
         hint.extend(&dots);
         if is_new {
             let (what, owner) = (self.names.list(dots), self.names.node(owner));
             self.tell(event, Tone::Good, format!("keeps a hint with {what} for {owner}"));
+        }
+    }
+
+    /// Tells what a node `does` with its hint for `owner`, if that has a followed write.
+    fn with_hint(&mut self, event: &Event, owner: u64, tone: Tone, does: &str) {
+        let dots = self.hints.get(&(event.machine, owner)).cloned().unwrap_or_default();
+        if !dots.is_empty() {
+            let text =
+                format!("{does} with {} for {}", self.names.list(dots), self.names.node(owner));
+            self.tell(event, tone, text);
+        }
+    }
+
+    /// Takes the end of a start, in which a node has read its hints.
+    fn hints_opened(&mut self, event: &Event) {
+        let count = self.recovered.remove(&event.machine).unwrap_or(0);
+        if !self.keeps_hint(event.machine) {
+            return;
+        }
+        if count == 0 {
+            self.hints.retain(|(holder, _), _| *holder != event.machine);
+            self.tell(event, Tone::Less, "has no hint after its start".to_owned());
+        } else {
+            self.tell(event, Tone::Plain, format!("has hints after its start: {count}"));
         }
     }
 
@@ -168,11 +259,11 @@ impl Life<'_> {
         }
         let (what, owner) = (self.names.list(dots), self.names.node(owner));
         let why = match event.kind.as_str() {
-            node::HintDelivered::NAME => format!("{owner} has it"),
-            node::HintExpired::NAME => "it is old, and other home replicas have it".to_owned(),
-            _ => "the present home replicas have it".to_owned(),
+            node::HintDelivered::NAME => "delivered",
+            node::HintExpired::NAME => "old, and given to the other home replicas",
+            _ => "given to the present home replicas",
         };
-        self.tell(event, Tone::Less, format!("drops its hint with {what} for {owner}: {why}"));
+        self.tell(event, Tone::Less, format!("drops its hint with {what} for {owner} as {why}"));
     }
 
     fn keeps_hint(&self, machine: u32) -> bool {
@@ -220,10 +311,10 @@ impl Life<'_> {
     /// Which nodes hold the followed writes that a read did not show: "; then n1 and n3 held v9".
     fn missed(&self, read: &Operation) -> String {
         let Outcome::Got(got) = &read.outcome else { return String::new() };
-        let is_missed = |dot: &u64| match self.names.written(*dot) {
-            Some(Write { value: Some(value), .. }) => !got.values.contains(value),
-            Some(Write { value: None, .. }) => !got.context,
-            None => false,
+        let is_missed = |dot: &u64| match self.names.written(*dot).map(|write| write.what) {
+            Some(Written::Value(value)) => !got.values.contains(&value),
+            Some(Written::Tombstone) => !got.context,
+            Some(Written::Other(_)) | None => false,
         };
         let missed: BTreeSet<u64> = self.focus.dots.iter().copied().filter(is_missed).collect();
         let known = self.held.iter().filter(|(node, _)| !self.restarted.contains(node));
@@ -256,6 +347,11 @@ impl Life<'_> {
         let event = &events[0];
         self.restarted.remove(&event.machine);
         let Change { now, dropped } = Change::read(events);
+        let cause = self.inbox.cause(events);
+        self.unstored.retain(|offer| {
+            let is_recent = event.at_ns - offer.at_ns < MERGE_NS;
+            !(offer.machine == event.machine && is_recent && offer.dots.is_subset(&now))
+        });
         let before = self.held.insert(event.machine, now.clone()).unwrap_or_default();
         let new: BTreeSet<u64> = now.difference(&before).copied().collect();
         let is_followed = |dot: &&u64| self.focus.dots.contains(dot);
@@ -268,14 +364,14 @@ impl Life<'_> {
         }
         if !gone.is_empty() {
             self.dropped.extend(gone.iter().map(|dot| (event.machine, *dot)));
-            let why = if now.is_empty() { String::new() } else { self.reason(&new) };
+            let why = self.reason(cause, &new);
             let tone = if self.focus.is_lost { Tone::Wrong } else { Tone::Less };
             self.tell(event, tone, format!("drops {}{why}", self.names.list(gone)));
         }
         if !got.is_empty() {
             self.in_memory.insert(event.machine);
             self.unsynced.insert(event.machine);
-            let text = self.arrival(events, &got);
+            let text = self.arrival(cause, &got);
             if got.iter().any(|dot| self.dropped.contains(&(event.machine, *dot))) {
                 self.tell(event, Tone::Wrong, format!("{text}, which it had dropped"));
             } else {
@@ -327,43 +423,34 @@ impl Life<'_> {
     }
 
     /// Why a copy drops siblings when it gets those in `new`.
-    fn reason(&self, new: &BTreeSet<u64>) -> String {
-        let writes = self.names.writes().filter(|(dot, _)| new.contains(dot));
+    fn reason(&self, cause: Cause, new: &BTreeSet<u64>) -> String {
         let ops = &self.names.record.evidence.history.ops;
-        let asked: Vec<String> = writes
-            .filter_map(|(_, write)| ops.get(write.op?.0 as usize))
-            .map(|op| format!("{} ({})", request(op), op.id))
-            .collect();
-        match asked.is_empty() {
-            true => ": it heard that another write replaced it".to_owned(),
-            false => format!(" for {}", list(&asked)),
+        let asked = |dot: &u64| {
+            let id = self.names.written(*dot).and_then(|write| write.op);
+            match id.and_then(|id| ops.get(id.0 as usize)) {
+                Some(op) => format!("{} ({})", request(op), op.id),
+                None => self.names.write(*dot),
+            }
+        };
+        let brought = match new.is_empty() {
+            true => "no new write".to_owned(),
+            false => list(&Vec::from_iter(new.iter().map(asked))),
+        };
+        match (cause, cause.source(self.names)) {
+            (_, Some(source)) => format!(" when it merges {source}, which brings {brought}"),
+            (Cause::Write, None) => format!(" when it takes {brought}"),
+            (_, None) if new.is_empty() => " when it clears its own copy".to_owned(),
+            (_, None) => format!(" for {brought}"),
         }
     }
 
-    /// How the writes in `got` came to the node: "gets v9 from n1".
-    fn arrival(&self, events: &[Event], got: &[u64]) -> String {
-        let event = &events[0];
+    /// How the writes in `got` came to the node: "gets v9 in a Replicate from n1".
+    fn arrival(&self, cause: Cause, got: &[u64]) -> String {
         let what = self.names.list(got.iter().copied());
-        let is_here = |other: &&Event| other.machine == event.machine;
-        let at_once = events.iter().take_while(|other| other.at_ns == event.at_ns);
-        for next in at_once.filter(is_here) {
-            match_event!(next.packed(), {
-                node::WriteMinted { write } if got.contains(&write.0) => {
-                    return format!("takes and stores {what}");
-                },
-                node::ObjectHealed if self.focus.is_about(next) => {
-                    return format!("gets {what} by anti-entropy");
-                },
-                _ => {},
-            });
-        }
-        match self.heard.get(&event.machine) {
-            Some((at_ns, from))
-                if event.at_ns - at_ns < AT_ONCE_NS && self.names.is_node(*from) =>
-            {
-                format!("gets {what} from {}", self.names.machine(*from))
-            }
-            _ => format!("gets {what}"),
+        match (cause, cause.source(self.names)) {
+            (_, Some(source)) => format!("gets {what} in {source}"),
+            (Cause::Write, None) => format!("takes and stores {what}"),
+            (_, None) => format!("gets {what}"),
         }
     }
 }
@@ -371,6 +458,3 @@ impl Life<'_> {
 fn lost_words(what: &str) -> String {
     format!("has no {what} any more, and nothing had replaced it")
 }
-
-/// A node that changes its copy so soon after a packet does it because of that packet.
-const AT_ONCE_NS: u64 = 100_000;

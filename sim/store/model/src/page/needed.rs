@@ -2,10 +2,10 @@
 
 use starling_harness::plan::Cause;
 
-use crate::evidence::KeyIndex;
 use crate::plan::{Action, ClusterPlan, Level, NEVER_MS, Operation, Settings, StoreFault};
 
-use super::names::Names;
+use super::focus::Focus;
+use super::names::{Names, Written};
 
 /// The most requests that are listed one by one.
 const REQUESTS_MAX: usize = 12;
@@ -17,9 +17,11 @@ pub(super) fn words_of(what: &StoreFault) -> String {
     }
 }
 
-/// The requests of the plan: all if they are few, else those of the key and a count.
-pub(super) fn requests(names: &Names<'_>, key: Option<KeyIndex>) -> Vec<String> {
+/// The requests of the plan: all if they are few, else those of the key and a count. Then the
+/// followed writes that the oracle has made itself.
+pub(super) fn requests(names: &Names<'_>, focus: &Focus) -> Vec<String> {
     let plan = names.plan;
+    let key = focus.key;
     let all = &plan.operations;
     let of_key = |op: &&Operation| key.is_some_and(|key| op.key == names.key(key));
     let mut told = Vec::new();
@@ -39,6 +41,13 @@ pub(super) fn requests(names: &Names<'_>, key: Option<KeyIndex>) -> Vec<String> 
         let target = if matches!(op.action, Action::List { .. }) { "the tag of " } else { "" };
         format!("{} asks {}: {action} {target}{}{level}", op.client, op.node, op.key)
     }));
+    for dot in &focus.dots {
+        if let Some(write) = names.written(*dot)
+            && let (Written::Other(_), Some(key)) = (write.what, write.key)
+        {
+            told.push(format!("the oracle writes {} to {}", names.write(*dot), names.key(key)));
+        }
+    }
     told
 }
 

@@ -7,6 +7,7 @@ use starling_domain::key::Key;
 use starling_harness::page::{Event, PAGE_BYTES_MAX, Page};
 use starling_harness::report::{Finding, Report, Verdict};
 
+use crate::events::node::Member;
 use crate::evidence::{
     Asked, Evidence, History, KeyIndex, KeyInfo, Kind, OpId, Operation, Outcome, ValueId,
 };
@@ -43,6 +44,7 @@ fn copy(at_ms: u64, machine: u32, dots: &[u64]) -> Vec<Event> {
 fn lost_write(plan: &ClusterPlan) -> Record {
     let client = plan.nodes.len() as u32 + 1;
     let label = 3 << 56;
+    let object = 77;
     let events = [
         vec![event(1, client, "client_put", 0, 1)],
         copy(2, 1, &[DOT]),
@@ -51,9 +53,11 @@ fn lost_write(plan: &ClusterPlan) -> Record {
             event(2, 1, "value_minted", DOT, VALUE),
             event(2, 1, "packet_sent", 2 << 32 | 90, label),
             event(3, 2, "packet_delivered", 1 << 32 | 90, label),
+            event(3, 2, "replicate_received", object, Member::named("n1").0),
         ],
         copy(3, 2, &[DOT]),
         vec![
+            event(3, 2, "object_merged", word(), object),
             event(4, client, "client_acked", 0, 1),
             event(5, 2, "process_kill", 0, 0),
             event(6, 2, "process_start", 0, 0),
@@ -95,7 +99,7 @@ fn lost_write(plan: &ClusterPlan) -> Record {
         },
         events: events.concat(),
         values: vec![(VALUE, ValueId(9))],
-        player: None,
+        ..Record::default()
     }
 }
 
@@ -131,7 +135,7 @@ fn the_life_of_a_lost_write_names_the_node_that_lost_it() {
         [
             "c1 asks n1: PUT v9, w=2/3 (#0)",
             "n1 takes and stores v9",
-            "n2 gets v9 from n1",
+            "n2 gets v9 in a Replicate from n1",
             "c1 hears of #0: acked 2 of 2, 1 sibling",
             "n2 is killed. It held v9",
             "n2 starts again",

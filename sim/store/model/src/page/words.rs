@@ -1,61 +1,23 @@
-//! Events in words: what a click on one of them tells.
-
-use std::collections::BTreeMap;
-use std::sync::LazyLock;
+//! Events in words, for the lines of a trace and for a click on the diagram.
 
 use starling_domain::ring::RingNumber;
-use starling_events::{Kind, Meaning};
+use starling_events::Meaning;
 
 use super::Event;
+use super::kinds::kind;
 use super::names::Names;
-use crate::events::{clients, node, operator, world};
-
-/// The groups of events that the page can hide, in the order of its switches.
-pub(super) const GROUPS: [&str; 8] = [
-    "copies",
-    "hints and repair",
-    "members",
-    "ring",
-    "processes",
-    "storage",
-    "disk calls",
-    "connections",
-];
-
-/// The events of each of the [`GROUPS`].
-const MODULES: [&[&[Kind]]; GROUPS.len()] = [
-    &[node::copies::ALL, node::registers::ALL, clients::ALL],
-    &[node::hints::ALL, node::repair::ALL],
-    &[node::members::ALL],
-    &[node::ring::ALL],
-    &[world::process::ALL, operator::ALL, node::rare::ALL],
-    &[node::storage::ALL, node::witness::ALL],
-    &[world::disk::ALL],
-    &[world::network::ALL, node::connections::ALL],
-];
-
-/// The group of an event that is not declared, such as one of another server.
-const STORAGE: usize = 5;
-
-/// Each declared event with its group, by its name.
-static KINDS: LazyLock<BTreeMap<&str, (&Kind, usize)>> = LazyLock::new(|| {
-    let mut kinds = BTreeMap::new();
-    for (group, modules) in MODULES.into_iter().enumerate() {
-        kinds.extend(modules.iter().copied().flatten().map(|kind| (kind.name, (kind, group))));
-    }
-    kinds
-});
-
-/// The group of a kind.
-pub(super) fn group(kind: &str) -> usize {
-    KINDS.get(kind).map_or(STORAGE, |(_, group)| *group)
-}
+use crate::events::{clients, match_event, world};
+use crate::evidence::{OpId, Operation};
+use crate::oracle::{answer, request};
 
 /// The event in words, without its time and its machine.
 pub(super) fn words(names: &Names<'_>, event: &Event) -> String {
-    let Some((kind, _)) = KINDS.get(&*event.kind) else { return event.kind.replace('_', " ") };
+    if let Some(words) = of_request(names, event).or_else(|| of_packet(names, event)) {
+        return words;
+    }
+    let Some(kind) = kind(event) else { return event.kind.replace('_', " ") };
     kind.tell([event.a, event.b], &|meaning, number| match meaning {
-        Meaning::Key => names.words.key(number).map_or("a key", |key| names.key(key)).to_owned(),
+        Meaning::Key => key(names, event),
         Meaning::Write => names.write(number),
         Meaning::Member => names.node(number),
         Meaning::Ring => RingNumber::of_word(number).to_string(),
@@ -67,11 +29,52 @@ pub(super) fn words(names: &Names<'_>, event: &Event) -> String {
     })
 }
 
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn every_event_is_in_a_group() {
-        crate::events::all()
-            .for_each(|kind| assert!(super::KINDS.contains_key(kind.name), "{kind:?}"));
+fn key(names: &Names<'_>, event: &Event) -> String {
+    match names.keys_of(event)[..] {
+        [] => "a key".to_owned(),
+        [key] => names.key(key).to_owned(),
+        [first, ..] => {
+            let name = names.key(first);
+            let through_tag = name.find('}').map_or(name, |end| &name[..=end]);
+            format!("a key like {through_tag}…")
+        }
     }
+}
+
+/// The operation that a client begins or ends with `event`, and true if it begins.
+pub(super) fn operation<'a>(names: &Names<'a>, event: &Event) -> Option<(&'a Operation, bool)> {
+    let (id, begins) = match_event!(event.packed(), {
+        clients::ClientGet { op }
+        | clients::ClientPut { op }
+        | clients::ClientDelete { op } => (op, true),
+        clients::ClientGot { op }
+        | clients::ClientNextPage { op }
+        | clients::ClientRefused { op }
+        | clients::ClientUnsure { op } => (op, false),
+        world::ClientAcked { op } => (OpId(op), false),
+        _ => return None,
+    });
+    Some((names.record.evidence.history.ops.get(id.0 as usize)?, begins))
+}
+
+fn of_request(names: &Names<'_>, event: &Event) -> Option<String> {
+    let (op, begins) = operation(names, event)?;
+    let key = names.key(op.key);
+    if begins {
+        Some(format!("asks {} for {key}: {} ({})", op.node, request(op), op.id))
+    } else {
+        Some(format!("hears of {} for {key}: {}", op.id, answer(&op.outcome)))
+    }
+}
+
+fn of_packet(names: &Names<'_>, event: &Event) -> Option<String> {
+    match_event!(event.packed(), {
+        world::PacketSent { route: (to, bytes) } => {
+            Some(format!("sends {bytes} bytes to {}", names.machine(to)))
+        },
+        world::PacketDelivered { route: (from, bytes) } => {
+            Some(format!("gets {bytes} bytes from {}", names.machine(from)))
+        },
+        _ => None,
+    })
 }

@@ -105,7 +105,7 @@ impl TryFrom<String> for Moment {
         let others = Self::OF_DISKS.into_iter().chain([Self::CLIENT_ACKED]);
         let mut all = others.chain(Self::noted());
         all.find(|moment| moment.0 == name).ok_or_else(|| {
-            format!("no event is called \"{name}\": `cargo sim replay SEED -v` shows events")
+            format!("no event is called \"{name}\": `cargo sim replay SEED -vv` shows events")
         })
     }
 }

@@ -180,7 +180,7 @@ fn plans_that_cannot_run_are_refused_by_name() {
         let what = StoreFault::Crash { node: NodeNo(1) };
         plan.faults = vec![PlannedFault::new(0, at, 1, what)];
     };
-    insta::assert_snapshot!(refusal(unknown_event), @r#"plan cannot run: no event is called "typo": `cargo sim replay SEED -v` shows events"#);
+    insta::assert_snapshot!(refusal(unknown_event), @r#"plan cannot run: no event is called "typo": `cargo sim replay SEED -vv` shows events"#);
     let flap = |period_ms| {
         let mut plan = plan.clone();
         let what = StoreFault::FlappingLink { from: NodeNo(1), to: NodeNo(2), period_ms };

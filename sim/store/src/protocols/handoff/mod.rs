@@ -174,9 +174,14 @@ fn busy_owners(driver: &mut Driver, die: &mut Die) {
     {
         let Cluster { journal, members, options, .. } = &mut driver.cluster;
         let served = members.iter().filter(|member| !member.in_flight.is_empty()).count();
-        let is_fair = served <= options.owners_max && journal.now().since(began) <= bound;
-        journal.check(TURNS, Topic::General, is_fair, || {
-            format!("{served} owners get hints, and {} still waits", members[waiting].name)
+        let waited = journal.now().since(began);
+        let is_fair = served <= options.owners_max && waited <= bound;
+        journal.check(TURNS, Topic::Owner(waiting), is_fair, || {
+            format!(
+                "the holder has had hints for {} for {waited:.1?}, and has sent none. That was due \
+                 within {bound:.1?}. It now sends to {served} owners, and may send to {} at once",
+                members[waiting].name, options.owners_max
+            )
         });
         if journal.has_failed() {
             return;

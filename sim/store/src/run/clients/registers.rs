@@ -43,6 +43,11 @@ fn name(key: usize) -> String {
     format!("{}r{key}", if key % 2 == 1 { TAG } else { "" })
 }
 
+/// All keys, and one more that is never written.
+pub(crate) fn keys(plan: extras::Registers) -> Vec<String> {
+    (0..=plan.keys as usize).map(|key| format!("{BUCKET}/{}", name(key))).collect()
+}
+
 impl Workload {
     /// Looks where the keys are. `None`: the plan has no such bucket.
     pub(crate) async fn prepare(cluster: &Arc<Cluster>) -> Option<Self> {
@@ -55,7 +60,7 @@ impl Workload {
             transferring: None,
             seen: Registers::default(),
         };
-        let homes = cluster.homes(&workload.keys()).await.ok()?;
+        let homes = cluster.homes(&keys(plan)).await.ok()?;
         let later = all.changes.iter().filter_map(|change| change.copies);
         let later = later.map(|copies| if copies > 0 { copies } else { all.settings.replicas });
         let fewest = later.map(|copies| copies as usize).fold(homes[0].len(), usize::min);
@@ -67,11 +72,6 @@ impl Workload {
             ..Registers::default()
         };
         Some(workload)
-    }
-
-    /// All keys, and one more that is never written.
-    fn keys(&self) -> Vec<String> {
-        (0..=self.plan.keys as usize).map(|key| format!("{BUCKET}/{}", name(key))).collect()
     }
 
     /// Starts the clients. The plan's times count from `start_ns`.
@@ -136,7 +136,7 @@ impl Workload {
 
     /// A key of which some node still has state at the `deadline`.
     async fn left(&self, mut deadline: Deadline) -> Result<Option<String>, String> {
-        let keys = self.keys();
+        let keys = keys(self.plan);
         loop {
             let (mut left, mut count) = (None, 0);
             for node in self.cluster.plan.node_numbers() {

@@ -1,14 +1,12 @@
 //! States that nodes must reach by themselves. The harness looks into them, and sends no request.
 
 use super::super::cluster::Cluster;
-use starling_harness::internal::Attempted;
 
 use super::{are_near, begin, goes_on};
-use crate::evidence::core::{Awaited, Missed, Wait};
-use crate::evidence::{Health, HintsLeft};
+use crate::evidence::core::{Awaited, Missed, Missing, Wait};
+use crate::evidence::{Concern, Health, HintsLeft};
 use crate::machine::NodeNo;
 use crate::run::evidence::exits::Process;
-use crate::run::evidence::findings::about_key;
 
 /// A state of some nodes.
 pub(super) enum Goal {
@@ -38,14 +36,18 @@ impl Goal {
         loop {
             let at_ns = starling_world::now();
             let Err(missing) = self.look(cluster, nodes).await else { return wait };
-            if !goes_on(cluster, &mut wait, at_ns, *missing).await {
+            if !goes_on(cluster, &mut wait, at_ns, missing).await {
                 return wait;
             }
         }
     }
 
     /// Says what is missing.
-    pub(super) async fn look(&mut self, cluster: &Cluster, nodes: &[NodeNo]) -> Attempted {
+    pub(super) async fn look(
+        &mut self,
+        cluster: &Cluster,
+        nodes: &[NodeNo],
+    ) -> Result<(), Missing> {
         match self {
             Self::AllUp => {
                 for node in nodes {
@@ -54,7 +56,9 @@ impl Goal {
                     let is_missing =
                         |other: &&NodeNo| up.iter().all(|member| member.name != other.to_string());
                     if let Some(other) = nodes.iter().find(is_missing) {
-                        return Err(format!("{node} does not see {other} as up").into());
+                        let text = format!("{node} does not see {other} as up");
+                        let concern = Concern::Member { observer: *node, member: *other };
+                        return Err(Missing { text, key: None, concern });
                     }
                 }
             }
@@ -62,9 +66,9 @@ impl Goal {
                 if let Some(HintsLeft { holder, owner, count }) =
                     hints(cluster, nodes).await?.first()
                 {
-                    return Err(
-                        format!("{holder} has {count} hints for {owner}, which is up").into()
-                    );
+                    let text = format!("{holder} has {count} hints for {owner}, which is up");
+                    let concern = Concern::Hints { holder: Some(*holder), owner: *owner };
+                    return Err(Missing { text, key: None, concern });
                 }
             }
             Self::Arrived(_, Missed { key, owner, .. }) => {
@@ -83,10 +87,8 @@ impl Goal {
                     for home in homes {
                         let copy = cluster.copies(*home, vec![key.clone()]).await?;
                         if *first.get_or_insert_with(|| copy.clone()) != copy {
-                            return Err(about_key(
-                                key,
-                                format!("{} and {home} differ in {key}", homes[0]),
-                            ));
+                            let text = format!("{} and {home} differ in {key}", homes[0]);
+                            return Err(Missing { key: Some(key.clone()), ..text.into() });
                         }
                     }
                     keys.pop();

@@ -19,9 +19,13 @@ use crate::run::evidence::exits::Process;
 const CANDIDATES: usize = 48;
 const WRITES: usize = 3;
 
+pub(super) fn candidates() -> Vec<String> {
+    (0..CANDIDATES).map(|at| format!("{BUCKET}/missed{at}")).collect()
+}
+
 /// Writes keys at the `core` that have a home replica outside, and gives it time to keep hints.
 pub(super) async fn write(cluster: &Arc<Cluster>, core: &[NodeNo]) -> Vec<Missed> {
-    let keys: Arc<[String]> = (0..CANDIDATES).map(|at| format!("{BUCKET}/missed{at}")).collect();
+    let keys: Arc<[String]> = candidates().into();
     let mut rings = Vec::new();
     for node in core {
         rings.extend(cluster.ring_of(Arc::clone(&keys), *node, 0).await.ok().flatten());

@@ -13,9 +13,11 @@ use super::{
     BUCKET, among, any_unverified, are_near, begin, common_ring, exempt, goes_on,
     lacks_a_datacenter,
 };
+use crate::evidence::Concern;
 use crate::evidence::contract::GRACE_NS;
-use crate::evidence::core::{Awaited, Missed, Wait};
+use crate::evidence::core::{Awaited, Missed, Missing, Wait};
 use crate::machine::NodeNo;
+use crate::plan::ClusterPlan;
 use crate::run::budget;
 use crate::run::clients::registers;
 use crate::run::cluster::encryption::{Caller, client};
@@ -27,15 +29,18 @@ const MACHINE: u32 = 3;
 /// That of the client whose writes the nodes outside miss.
 const HANDOFF_MACHINE: u32 = 9;
 
+/// The keys for a core of so many `nodes`: two for each, and a register.
+pub(super) fn keys(plan: &ClusterPlan, nodes: usize) -> Vec<String> {
+    let buckets = [BUCKET, BUCKET].into_iter().chain(plan.registers.map(|_| registers::BUCKET));
+    let buckets = buckets.flat_map(|bucket| std::iter::repeat_n(bucket, nodes));
+    (0..).zip(buckets).map(|(at, bucket)| format!("{bucket}/key{at}")).collect()
+}
+
 /// Writes and reads two keys, and writes a register, at each node of the `core`.
 pub(super) async fn send(cluster: &Arc<Cluster>, core: &[NodeNo]) -> Vec<Wait> {
     let (cluster, core) = (Arc::clone(cluster), core.to_vec());
     let work = async move {
-        let buckets =
-            [BUCKET, BUCKET].into_iter().chain(cluster.plan.registers.map(|_| registers::BUCKET));
-        let buckets = buckets.flat_map(|bucket| std::iter::repeat_n(bucket, core.len()));
-        let keys: Vec<String> =
-            (0..).zip(buckets).map(|(at, bucket)| format!("{bucket}/key{at}")).collect();
+        let keys = keys(&cluster.plan, core.len());
         let ring = common_ring(&cluster, &core, &keys).await;
         let Some(ring) = ring.filter(|ring| ring.is_closed || cluster.plan.contract.is_some())
         else {
@@ -179,8 +184,9 @@ impl User<'_> {
                 }
                 Err(error) => error.to_string(),
             };
-            let missing = format!("{method} {target} fails at {} ({heard})", self.node);
-            if !goes_on(self.cluster, &mut wait, at_ns, missing.into()).await {
+            let text = format!("{method} {target} fails at {} ({heard})", self.node);
+            let missing = Missing { text, key: None, concern: Concern::Node(self.node) };
+            if !goes_on(self.cluster, &mut wait, at_ns, missing).await {
                 return wait;
             }
         }

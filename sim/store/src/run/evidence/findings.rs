@@ -4,7 +4,7 @@
 
 use starling_harness::report::{Finding, Report, Verdict};
 
-use crate::evidence::History;
+use crate::evidence::{Concern, History};
 use crate::oracle::Violation;
 
 /// All that went wrong in a run.
@@ -21,32 +21,37 @@ pub(crate) struct Findings<'a> {
 
 impl Findings<'_> {
     /// Sets the verdict, the violated invariants and the findings. What is wrong comes before what
-    /// is late, and what got stuck before the late things that it may have caused.
-    pub(crate) fn write_to(&self, report: &mut Report) {
+    /// is late, and what got stuck before the late things that it may have caused. Returns what the
+    /// first finding is about.
+    pub(crate) fn write_to(&self, report: &mut Report) -> Concern {
         let found = |is_liveness: bool| {
             let alike =
                 self.violations.iter().filter(move |one| one.check.is_liveness == is_liveness);
-            alike.map(|one| self.finding(one))
+            alike.map(|one| (self.finding(one), one.concern))
         };
-        let wrong = Vec::from_iter(found(false).chain(self.wrong.iter().cloned()));
-        let late = Vec::from_iter(self.stuck.iter().cloned().chain(found(true)));
+        let general = |finding: &Finding| (finding.clone(), Concern::General);
+        let wrong = Vec::from_iter(found(false).chain(self.wrong.iter().map(general)));
+        let late = Vec::from_iter(self.stuck.iter().map(general).chain(found(true)));
         report.verdict = match (wrong.is_empty(), late.is_empty()) {
             (false, _) => Verdict::Safety,
             (true, false) => Verdict::Liveness,
             (true, true) => Verdict::Ok,
         };
-        report.set_findings([wrong, late].concat());
+        let (findings, concerns): (Vec<_>, Vec<_>) = wrong.into_iter().chain(late).unzip();
+        report.set_findings(findings);
         for violation in self.violations {
             let invariant = violation.check.invariant;
             report.violated.insert(invariant.number(), invariant.name().to_owned());
         }
+        concerns.first().copied().unwrap_or_default()
     }
 
     /// The violation with its key, its requests and its proof.
     fn finding(&self, violation: &Violation) -> Finding {
         let mut finding = violation.check.finding(violation.explanation.clone());
         finding.at_ns = violation.at_ns;
-        finding.key = violation.key.map(|key| self.history.key_name(key).to_owned());
+        let key = violation.key.map(|key| self.history.key_name(key).to_owned());
+        finding.key = key.or_else(|| violation.harness_key.clone());
         finding.proof.clone_from(&violation.story);
         for op in violation.ops.iter().filter_map(|id| self.history.ops.get(id.0 as usize)) {
             finding.requests.push(op.id.0);

@@ -20,10 +20,11 @@ fn snapshot() -> StoreFault {
 
 /// The lines of the trace up to the mark, and the digest of the whole run.
 fn past(plan: &ClusterPlan) -> (Vec<String>, String) {
-    let mut finished = run_version(plan, Keeping::Trace, None);
-    let mark = finished.lines.iter().position(|line| line.ends_with("n1 is 1 times slower"));
-    finished.lines.truncate(mark.expect("the mark has begun"));
-    (finished.lines, finished.report.digest)
+    let finished = run_version(plan, Keeping::Trace, None);
+    let mut lines = finished.lines();
+    let mark = lines.iter().position(|line| line.ends_with("n1 is 1 times slower"));
+    lines.truncate(mark.expect("the mark has begun"));
+    (lines, finished.report.digest)
 }
 
 fn add_faults(plan: &mut ClusterPlan) {

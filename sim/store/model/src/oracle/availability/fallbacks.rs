@@ -15,7 +15,7 @@ use crate::machine::NodeNo;
 use crate::oracle::eventual_consistency::writes::ops;
 use crate::oracle::steps::placement::{Peers, Placement, datacenter};
 use crate::oracle::steps::{SECOND, Times, delay_ns, ends_before, first_of, is_impaired};
-use crate::oracle::{Check, Invariant, Ledger};
+use crate::oracle::{Check, Invariant, Ledger, Violation};
 
 /// Soon after a write, each other home replica has a copy, or some node has a hint for it.
 ///
@@ -61,12 +61,9 @@ pub(crate) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Ledger) 
                 seconds(write.at_ns),
                 seconds(until_ns)
             );
-            found.report(story.violation(
-                COPY_OR_HINT,
-                write.key,
-                ops(evidence, write),
-                explanation,
-            ));
+            let violation =
+                story.violation(COPY_OR_HINT, write.key, ops(evidence, write), explanation);
+            found.report(Violation { at_ns: Some(until_ns), ..violation });
         }
     }
 }

@@ -20,6 +20,7 @@
 use starling_domain::codec::Decoder;
 use starling_domain::object::{Content, Object, Sibling};
 
+use crate::evidence::Concern;
 use crate::evidence::Evidence;
 use crate::evidence::protocol::Probe;
 use crate::evidence::{FinalState, Outcome, ReplicaCopy};
@@ -82,8 +83,11 @@ fn probes(evidence: &Evidence, found: &mut Ledger) {
     let probes = &evidence.protocol.probes;
     for probe in probes {
         let mut key = None;
+        let mut concern = Concern::General;
         let (check, problem) = match *probe {
             Probe::Converged { in_time, bound_ms } => {
+                let differs = |state: &&FinalState| unequal(state, |_| true).is_some();
+                key = evidence.finals.iter().find(differs).map(|state| state.key);
                 let late = "replicas still differ, a copy is unverified, or a hint is left";
                 (
                     IN_TIME,
@@ -93,6 +97,9 @@ fn probes(evidence: &Evidence, found: &mut Ledger) {
             Probe::Trees { node, wrong } => {
                 let words =
                     |at| format!("{node}'s hash tree of partition {at} does not fit its data.");
+                if let Some(partition) = wrong {
+                    concern = Concern::Tree { node, partition };
+                }
                 (TREES, wrong.map(words))
             }
             Probe::Collected { left, bound_ms } => {
@@ -108,7 +115,7 @@ fn probes(evidence: &Evidence, found: &mut Ledger) {
         };
         found.count(check, None);
         if let Some(explanation) = problem {
-            found.report_words(check, explanation).about(key);
+            found.report_words(check, explanation).concerns(concern).about(key);
         }
     }
     if evidence.rules.no_exchanges {
@@ -129,13 +136,15 @@ fn unequal(state: &FinalState, counts: impl Fn(&[u8]) -> bool) -> Option<String>
     let held = |copy: &ReplicaCopy| copy.bytes.clone().filter(|bytes| counts(bytes));
     let (first, rest) = state.copies.split_first()?;
     let other = rest.iter().find(|copy| held(copy) != held(first))?;
-    Some(format!(
-        "{} holds {} and {} holds {}",
-        first.node,
-        summary(first.bytes.as_deref()),
-        other.node,
-        summary(other.bytes.as_deref())
-    ))
+    let first_holds = summary(first.bytes.as_deref());
+    let other_holds = summary(other.bytes.as_deref());
+    if first_holds == other_holds {
+        return Some(format!(
+            "{} and {} hold {first_holds} each, and differ",
+            first.node, other.node
+        ));
+    }
+    Some(format!("{} holds {first_holds}, and {} holds {other_holds}", first.node, other.node))
 }
 
 /// True for what is no object, too: then something is wrong. If a read has shown nothing
@@ -149,10 +158,22 @@ fn has_value(bytes: &[u8], is_hidden: bool) -> bool {
     object.map_or(true, |object| object.siblings().iter().any(is_live))
 }
 
+/// A copy in words, such as "2 values and 1 tombstone".
 fn summary(bytes: Option<&[u8]>) -> String {
-    const SHOWN: usize = 48;
-    let Some(bytes) = bytes else { return "nothing".to_string() };
-    let hex: String = bytes.iter().take(SHOWN).map(|b| format!("{b:02x}")).collect();
-    let more = if bytes.len() > SHOWN { "…" } else { "" };
-    format!("{} bytes {hex}{more}", bytes.len())
+    let Some(bytes) = bytes else { return "nothing".to_owned() };
+    let Ok(object) = Object::decode(&mut Decoder::new(bytes)) else {
+        return format!("{} bytes that are no object", bytes.len());
+    };
+    let count = |count: usize, what: &str| match count {
+        1 => format!("1 {what}"),
+        _ => format!("{count} {what}s"),
+    };
+    let siblings = object.siblings();
+    let tombstones = siblings.iter().filter(|one| one.content == Content::Tombstone).count();
+    let values = count(siblings.len() - tombstones, "value");
+    if tombstones == 0 {
+        values
+    } else {
+        format!("{values} and {}", count(tombstones, "tombstone"))
+    }
 }

@@ -6,6 +6,7 @@
 //! - `relayed-ping`: a node that asks another one to ping a third gets the response.
 
 use super::{Span, Watch};
+use crate::evidence::Concern;
 use crate::evidence::Evidence;
 use crate::evidence::core::Core;
 use crate::evidence::{Health, Noted, Process};
@@ -72,11 +73,17 @@ impl Watch<'_> {
                 let is_often = probes as u64 > 3.max(length_ns / interval_ns / PROBE_INTERVALS);
                 let often =
                     is_often.then(|| format!("{} probes {node} {probes} times", observer.node));
-                if let Some(wrong) =
-                    self.wrong_belief(observer, node, span, |state| state == Health::Up).or(often)
-                {
+                let belief = self.wrong_belief(observer, node, span, |state| state == Health::Up);
+                let at_ns = belief.as_ref().map_or(core.until_ns, |belief| belief.at_ns);
+                if let Some(wrong) = belief.map(|belief| belief.words).or(often) {
                     let (from, until) = (seconds(core.from_ns), seconds(core.until_ns));
-                    found.report_at(BRIDGED, core.until_ns, format!("{wrong}. From {from} to {until}, only links of {} were cut, and another node reached both sides.", core.outside[0]));
+                    let words = format!(
+                        "{wrong}. From {from} to {until}, only links of {} were cut, and another \
+                         node reached both sides.",
+                        core.outside[0]
+                    );
+                    let concern = Concern::Member { observer: observer.node, member: node };
+                    found.report_at(BRIDGED, at_ns, words).concerns(concern);
                 }
             }
         }
@@ -106,13 +113,11 @@ impl Watch<'_> {
             let mut later = notes[at..].iter().take_while(|later| later.at_ns <= to_ns);
             if !later.any(|later| (later.node, later.what) == (note.node, Noted::Pong(member))) {
                 let (node, at) = (note.node, seconds(note.at_ns));
-                found.report_at(
-                    RELAYED,
-                    to_ns,
-                    format!(
-                        "at {at}, {node} asked {helper} to ping {member}, and got no response."
-                    ),
+                let words = format!(
+                    "at {at}, {node} asked {helper} to ping {member}, and got no response."
                 );
+                let concern = Concern::Member { observer: node, member };
+                found.report_at(RELAYED, to_ns, words).concerns(concern);
             }
         }
     }

@@ -19,13 +19,14 @@
 use std::collections::BTreeMap;
 
 use super::super::story::seconds;
+use crate::evidence::Concern;
 use crate::evidence::Evidence;
 use crate::evidence::network::Incident;
 use crate::evidence::{
-    Disturbance, Effect, Ending, Health, Membership, Note, Noted, Process, Target,
+    Belief, Disturbance, Effect, Ending, Health, Membership, Note, Noted, Process, Target,
 };
 use crate::machine::{Machine, NodeNo};
-use crate::oracle::steps::{Moment, concerns, faults, first_of, report, require};
+use crate::oracle::steps::{Moment, concerns, faults, first_of, report};
 use crate::oracle::{Check, Invariant, Ledger};
 
 /// A member is marked down only after 2 gossip intervals of silence.
@@ -55,7 +56,8 @@ pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
                 "takes {member} for down, and heard of it only {} before",
                 seconds(silent_ns)
             );
-            report(found, JUST_HEARD, step, &words);
+            let concern = Concern::Member { observer: step.node, member };
+            report(found, JUST_HEARD, step, &words).concerns(concern);
         }
     }
     for pause in evidence.disturbances.iter().filter(|d| d.fault.what == Effect::Paused) {
@@ -86,8 +88,13 @@ pub(crate) fn check_pings(evidence: &Evidence, process: &[&Note], found: &mut Le
             let is_helped = earlier[at..].iter().any(|note| {
                 matches!(note.what, Noted::HelperAsked { member, .. } if member == belief.subject)
             });
-            let words = format!("suspects {}, and has asked no member to ping it", belief.subject);
-            require(found, HELPED, is_helped, Moment(belief.observer, belief.at_ns), &words);
+            found.count(HELPED, None);
+            if !is_helped {
+                let Belief { observer, subject: member, at_ns, .. } = *belief;
+                let words = format!("suspects {member}, and has asked no member to ping it");
+                report(found, HELPED, Moment(observer, at_ns), &words)
+                    .concerns(Concern::Member { observer, member });
+            }
         }
     }
 }
@@ -143,7 +150,10 @@ fn goodbye(evidence: &Evidence, membership: &Membership, process: &Process, foun
     ]);
     if found.count(GOODBYE, why) && !was_heard {
         let words = "stopped and said goodbye, and no other node notes that it stopped";
-        report(found, GOODBYE, Moment(node, left_ns), words);
+        let violation = report(found, GOODBYE, Moment(node, left_ns), words);
+        if let Some(other) = membership.processes.iter().find(knew) {
+            violation.concerns(Concern::Member { observer: other.node, member: node });
+        }
     }
 }
 

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::{FOUND, Span, Watch, is_gone, is_mild};
+use crate::evidence::Concern;
 use crate::evidence::Evidence;
 use crate::evidence::core::Core;
 use crate::evidence::network::Incident;
@@ -42,6 +43,12 @@ const FRESH_INTERVALS: u64 = 12;
 
 /// For so many intervals, each pause of a node lets its probes take longer: 8 rounds of gossip.
 const PAUSE_INTERVALS: u64 = 10;
+
+/// When a node believes something wrong, and that as a part of a sentence.
+pub(super) struct WrongBelief {
+    pub(super) at_ns: u64,
+    pub(super) words: String,
+}
 
 impl Watch<'_> {
     pub(super) fn judge_outages(&self, evidence: &Evidence, core: &Core, found: &mut Ledger) {
@@ -108,8 +115,10 @@ impl Watch<'_> {
         };
         let (check, right) = if is_outside { (FOUND, "down") } else { (CORE_UP, "up") };
         let bound = seconds(last_ns - core.from_ns);
-        let words = format!("{wrong}, and had {bound} to mark it {right}. {}", circumstances(core));
-        found.report_at(check, core.until_ns, words);
+        let WrongBelief { at_ns, words } = wrong;
+        let words = format!("{words}, and had {bound} to mark it {right}. {}", circumstances(core));
+        let concern = Concern::Member { observer: observer.node, member: node };
+        found.report_at(check, at_ns, words).concerns(concern);
         false
     }
 
@@ -162,7 +171,8 @@ impl Watch<'_> {
                 "{node} is silent from {since} on. {} pings it at {at}, and asks a helper {later} later.",
                 observer.node
             );
-            found.report_at(PROBE, down.to_ns, words);
+            let concern = Concern::Member { observer: observer.node, member: node };
+            found.report_at(PROBE, probe.at_ns + help_ns, words).concerns(concern);
         }
     }
 
@@ -280,20 +290,22 @@ impl Watch<'_> {
         !hidden.is_empty() && heard_ns < FRESH_INTERVALS * self.membership.interval_ns
     }
 
-    /// The first belief of `observer` about `node` in `span` that is not right, in words.
+    /// The first belief of `observer` about `node` in `span` that is not right.
     pub(super) fn wrong_belief(
         &self,
         observer: &Process,
         node: NodeNo,
         span: Span,
         is_right: impl Fn(Health) -> bool,
-    ) -> Option<String> {
+    ) -> Option<WrongBelief> {
         let beliefs = || self.beliefs(observer, node).map(|belief| (belief.at_ns, belief.state));
         let before = beliefs().take_while(|(at_ns, _)| *at_ns <= span.from_ns).last();
         let first = (span.from_ns, before.map_or(Health::Unknown, |(_, state)| state));
         let later = beliefs().filter(|(at_ns, _)| *at_ns > span.from_ns && *at_ns < span.to_ns);
         let (at_ns, state) =
             std::iter::once(first).chain(later).find(|(_, state)| !is_right(*state))?;
-        Some(format!("at {}, {} takes {node} for {}", seconds(at_ns), observer.node, state.word()))
+        let words =
+            format!("at {}, {} takes {node} for {}", seconds(at_ns), observer.node, state.word());
+        Some(WrongBelief { at_ns, words })
     }
 }

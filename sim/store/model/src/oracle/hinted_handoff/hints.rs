@@ -12,6 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::evidence::Concern;
 use crate::evidence::Evidence;
 use crate::evidence::{HintChange, KeyIndex, Note, Noted};
 use crate::machine::NodeNo;
@@ -53,7 +54,8 @@ pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
             if let Some(why) = wrong(evidence, (step, key), (owner, how), &sent) {
                 let name = evidence.history.key_name(key);
                 let words = format!("dropped its hint of key {name} for {owner}, {why}");
-                report(found, DELIVERED, step, &words).about(key);
+                let concern = Concern::Hints { holder: Some(node), owner };
+                report(found, DELIVERED, step, &words).concerns(concern).about(key);
             }
         }
     }

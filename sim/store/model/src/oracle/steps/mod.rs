@@ -37,6 +37,7 @@ use super::hinted_handoff::{hint_log, hints};
 use super::linearizable::registers;
 use super::story::{Story, seconds};
 use crate::events::node;
+use crate::evidence::Concern;
 use crate::evidence::Evidence;
 use crate::evidence::calm::after_running;
 use crate::evidence::{Disturbance, Effect, Fault, Note, Noted, Target};
@@ -146,7 +147,8 @@ pub(super) fn report<'a>(
     words: &str,
 ) -> &'a mut Violation {
     let Moment(node, at_ns) = at.into();
-    found.report_at(check, at_ns, format!("{node} {words}, at {}.", seconds(at_ns)))
+    let explanation = format!("{node} {words}, at {}.", seconds(at_ns));
+    found.report_at(check, at_ns, explanation).concerns(Concern::Node(node))
 }
 
 /// Counts a case as checked, and reports it unless it `holds`.
