@@ -64,8 +64,8 @@ impl Subject for Store {
             lists: vec!["changes", "episodes"],
             mutants: mutants::all().collect(),
             easy: mutants::easy().map(|mutant| mutant.name).collect(),
-            // Few seeds find it, and its report is short.
-            demo: Some("merge-compares-only-actors"),
+            // It needs a fault, few seeds find it, and its report is short.
+            demo: Some("undelivered-hint-is-dropped"),
             table: Some("sim/docs/mutation-testing.md"),
         }
     }

@@ -128,13 +128,17 @@ fn the_demo_finds_shrinks_and_reports_its_bug() {
     let output = sim(&["demo"]).current_dir(&folder).output().unwrap();
     assert!(output.status.success(), "{}", text(&output));
     let read = |name| std::fs::read_to_string(folder.join("target/sim-failures").join(name));
-    let requests = |name| {
+    let count = |name, list: &str| {
         let plan: serde_json::Value = read(name).unwrap().parse().unwrap();
-        plan["operations"].as_array().unwrap().len()
+        plan[list].as_array().map_or(0, Vec::len)
     };
+    let requests = |name| count(name, "operations");
     assert!(requests("demo.min.json") < requests("demo.json"), "{}", text(&output));
+    let faults = count("demo.min.json", "faults");
+    assert!(faults > 0, "the bug needs no fault: {}", text(&output));
     let page = read("demo.html").unwrap();
     assert!(page.contains(r#""is_ok":false"#) && page.contains(r#""is_minimal":true"#));
+    assert!(page.contains("undelivered-hint-is-dropped: a hint is dropped"));
 }
 
 #[cfg(madsim)]

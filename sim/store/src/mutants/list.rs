@@ -203,7 +203,7 @@ const HINTS: &[Bug] = &[
         "delivered-hint-is-acked-before-its-sync",
         "the owner acks a delivered hint before it has synced it",
     ),
-    ("undelivered-hint-is-dropped", "a hint is dropped though its owner refused it"),
+    ("undelivered-hint-is-dropped", "a hint is dropped though its owner has not acked it"),
     ("grown-hint-is-dropped", "a hint is dropped though it grew while it was delivered"),
     (
         "old-hint-ends-as-a-hint",
