@@ -8,6 +8,7 @@
 //! ```
 //!
 //! The variable `STARLING_SIM` replaces the sweep by any other command, such as `replay 17 -v`.
+//! `MADSIM_TEST_SEED` and `MADSIM_TEST_NUM` choose the seeds of the sweep.
 
 use std::ffi::OsString;
 use std::io::{self, BufRead as _, BufReader};
@@ -18,6 +19,7 @@ use std::time::SystemTime;
 
 use serde_json::Value;
 
+use crate::cli::environment::MadsimVariables;
 use crate::cli::program::{ARGUMENTS, Program};
 use crate::cli::{self, USAGE};
 use crate::subject::Subject;
@@ -116,8 +118,12 @@ impl Test {
     /// This test alone, in a process of its own.
     fn alone(self, program: &Program) -> io::Result<Command> {
         let has_plans = cli::case::plan_files(&program.corpus()).is_ok_and(|all| !all.is_empty());
-        let corpus = if has_plans { " --corpus" } else { "" };
-        let sweep = format!("sweep --base 1 --count {}{corpus}", self.seeds);
+        let variables = MadsimVariables::read().map_err(io::Error::other)?;
+        // Who names a seed wants to see that run alone.
+        let corpus = if has_plans && variables.base.is_none() { " --corpus" } else { "" };
+        let base = variables.base.unwrap_or(1);
+        let count = variables.count.unwrap_or(self.seeds);
+        let sweep = format!("sweep --base {base} --count {count}{corpus}");
         crate::host::launch::choose_usual_layout();
         let mut command = program.process(&std::env::var(ARGUMENTS).unwrap_or(sweep))?;
         command.env(STEP, "alone").env("RUST_MIN_STACK", STACK_BYTES.to_string());

@@ -2,6 +2,8 @@
 
 use std::process::{Command, Output};
 
+#[cfg(madsim)]
+mod reading;
 mod releases;
 
 fn sim(arguments: &[&str]) -> Command {

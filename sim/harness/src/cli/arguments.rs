@@ -200,10 +200,10 @@ pub(super) struct SweepArguments<F: clap::Args> {
     /// The seeds: A..B (without B), or one.
     #[arg(long, conflicts_with_all = ["count", "base"], value_parser = parse_range)]
     pub(super) seeds: Option<std::ops::Range<u64>>,
-    /// The number of seeds.
-    #[arg(long, default_value_t = 200)]
-    pub(super) count: u64,
-    /// The first seed; default: from the clock, and printed.
+    /// The number of seeds; default: MADSIM_TEST_NUM, or 1 with MADSIM_TEST_SEED, or else 200.
+    #[arg(long)]
+    pub(super) count: Option<u64>,
+    /// The first seed; default: MADSIM_TEST_SEED, or else from the clock, and printed.
     #[arg(long)]
     pub(super) base: Option<u64>,
     /// Parallel runs; default: one for each core.
@@ -213,7 +213,7 @@ pub(super) struct SweepArguments<F: clap::Args> {
     #[arg(long, value_parser = parse_duration)]
     pub(super) time_budget: Option<Duration>,
     #[command(flatten)]
-    limit: Limit,
+    pub(super) limit: Limit,
     /// Goes on after a failure.
     #[arg(long)]
     pub(super) keep_going: bool,

@@ -8,6 +8,7 @@ mod arguments;
 pub(crate) mod case;
 mod ci_files;
 mod demo;
+pub(crate) mod environment;
 mod explore;
 pub(crate) mod gdb;
 mod minimize;
@@ -203,6 +204,10 @@ impl<'a, S: Subject> Cli<'a, S> {
     fn dispatch(&self, command: Command<S::Flags>) -> Result<u8, CommandError> {
         if !cfg!(madsim) && !matches!(command, Command::Plan { .. }) {
             return Err(CommandError::WrongBuild);
+        }
+        // The other commands try many plans that their reader never sees.
+        if matches!(command, Command::Sweep(_) | Command::Replay(_) | Command::Corpus { .. }) {
+            environment::follow_rust_log().map_err(CommandError::Flag)?;
         }
         match command {
             Command::Sweep(arguments) => self.seeds(&arguments),

@@ -8,9 +8,10 @@ use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use self::tally::{Standing, Tally};
-use super::arguments::{OutputArguments, SweepArguments};
+use super::arguments::{OutputArguments, SweepArguments, TwinArguments};
 use super::case::{self, Case};
 use super::ci_files::CiFiles;
+use super::environment::{self, MadsimVariables};
 use super::shard::Shard;
 use super::{Cli, CommandError, screen};
 use crate::output::{self, Status};
@@ -21,6 +22,9 @@ use crate::summary::Summary;
 use crate::summary::checks::Checks;
 use crate::summary::findings::{FailedRun, span};
 use crate::sweep::{self, Options, Progress};
+
+/// The number of seeds, unless a flag or a variable says another.
+const SEEDS_BY_DEFAULT: u64 = 200;
 
 /// The most seeds of a sweep on which floors are measured. Each may cost a second run.
 const FLOOR_SEEDS_MAX: usize = 1_000;
@@ -55,8 +59,24 @@ impl<S: Subject> Cli<'_, S> {
             return Err(CommandError::Flag(why.to_owned()));
         }
         let trunk_of = |seed| branching?.trunk_of(seed, branches);
-        let base = arguments.base.unwrap_or_else(base_from_clock);
-        let seeds = arguments.seeds.clone().unwrap_or(base..base.saturating_add(arguments.count));
+        let variables = MadsimVariables::read().map_err(CommandError::Flag)?;
+        let wanted_jobs = arguments.jobs.or(variables.jobs);
+        let seeds = match &arguments.seeds {
+            Some(seeds) => seeds.clone(),
+            None => {
+                let base = arguments.base.or(variables.base).unwrap_or_else(base_from_clock);
+                let count = arguments.count.or(variables.count).unwrap_or(SEEDS_BY_DEFAULT);
+                environment::seeds(base, count).map_err(CommandError::Flag)?
+            }
+        };
+        if variables.checks_determinism {
+            let limit = arguments.limit;
+            let twins = TwinArguments { seeds: seeds.clone(), jobs: wanted_jobs, limit };
+            let code = super::twins::twins(&self.program, &twins)?;
+            if code != 0 {
+                return Ok(code);
+            }
+        }
         let corpus = self.program.corpus();
         let plans = arguments.corpus.then(|| self.plans_in(&corpus)).transpose()?;
         let before = match plans.as_ref().map_or(0, |all| all.passing.len() + all.known.len()) {
@@ -71,7 +91,7 @@ impl<S: Subject> Cli<'_, S> {
         }
         let options = Options {
             keep_going: arguments.keep_going,
-            ..self.options(arguments.jobs, arguments.time_budget)
+            ..self.options(wanted_jobs, arguments.time_budget)
         };
         let planted =
             |plan: S::Plan| plan.with(|header| header.mutant.clone_from(&arguments.mutant));
