@@ -161,6 +161,7 @@ impl Machine {
                     self.probing.insert(hash);
                     let until = now + interval.mul_f64(DIRECT_WAIT);
                     entry.probe = Probe::Direct { until };
+                    out.probed.push(entry.record.info.name.clone());
                     self.counters.probes += 1;
                     event::MemberProbed { member: Member(hash) }.note();
                     self.send(to, &Message::Ping { origin: self.own_hash }, out);

@@ -225,6 +225,8 @@ pub struct Effects {
     pub datagrams: Vec<(SocketAddr, Vec<u8>)>,
     /// Changes, oldest first.
     pub events: Vec<Event>,
+    /// The silent members whose probes have begun.
+    pub probed: Vec<Arc<str>>,
     /// Set when the received datagram was dropped.
     pub dropped: Option<DropReason>,
 }

@@ -15,8 +15,8 @@ use crate::oracle::{Check, Invariant};
 const NO_SPIN: Check = Check::safety(Invariant::Bounds, "no-spin");
 const STEPS_PER_SECOND_MAX: u64 = 1_000_000;
 
-/// The lines of the trace that a failure shows.
-const SHOWN_MAX: usize = 16;
+/// A failure shows so many lines of its topic, and as many general ones.
+const SHOWN_MAX: usize = 10;
 
 /// What a line or a check is about. A failure shows the lines of its topic, and the general ones.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -115,11 +115,22 @@ impl Journal {
     /// The first line, and the last ones that concern the failure.
     pub(super) fn last_lines(&self) -> Vec<&Line> {
         let topic = self.failure.as_ref().map_or(Topic::General, |(_, line)| line.topic);
-        let concerns = |line: &&Line| line.topic == Topic::General || line.topic == topic;
-        let mut lines: Vec<&Line> = self.lines.iter().filter(concerns).collect();
-        if lines.len() > SHOWN_MAX {
-            lines.drain(1..=lines.len() - SHOWN_MAX);
+        let Some((first, rest)) = self.lines.split_first() else { return Vec::new() };
+        // Each has its own limit, so that the faults do not push the topic out.
+        let mut general_left = SHOWN_MAX;
+        let mut own_left = SHOWN_MAX;
+        let mut lines = Vec::new();
+        for line in rest.iter().rev() {
+            if line.topic == Topic::General && general_left > 0 {
+                general_left -= 1;
+                lines.push(line);
+            } else if line.topic == topic && own_left > 0 {
+                own_left -= 1;
+                lines.push(line);
+            }
         }
+        lines.push(first);
+        lines.reverse();
         lines
     }
 

@@ -61,6 +61,14 @@ fn a_false_verdict_on_a_member_comes_with_its_probes() {
 }
 
 #[test]
+fn a_failure_of_gossip_alone_shows_the_probes_too() {
+    let folder = folder();
+    let sweep = "sweep --search gossip --seeds 1..40 -j1 --mutant one-report-means-down";
+    let (_, found) = run(folder.path(), sweep);
+    assert!(found.contains(", which is silent") && found.contains(" down\n"), "{found}");
+}
+
+#[test]
 fn a_repair_without_effect_names_its_messages() {
     let parts = ["takes and stores", "in an Exchange from", "and does not store it"];
     assert_story("pulled-objects-are-not-merged", &parts);

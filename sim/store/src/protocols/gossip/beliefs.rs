@@ -50,6 +50,14 @@ impl Beliefs {
         }
     }
 
+    /// Notes that `observer` has begun to probe `member`.
+    pub(super) fn note_probe(&self, journal: &mut Journal, observer: usize, member: &str) {
+        let Some(own) = self.names.get(observer) else { return };
+        let Some(target) = self.names.iter().position(|name| name == member) else { return };
+        let topic = Topic::Belief(observer, target);
+        journal.note(topic, format!("{own} pings {member}, which is silent"));
+    }
+
     /// Judges an event of the `machine` of `observer`.
     pub(super) fn note(
         &mut self,

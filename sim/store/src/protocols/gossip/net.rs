@@ -326,6 +326,9 @@ impl Net {
             self.send(node, address, bytes);
         }
         let Some(Process { machine, tick_at, .. }) = &mut self.nodes[node].process else { return };
+        for member in &out.probed {
+            self.beliefs.note_probe(&mut self.journal, node, member);
+        }
         for event in &out.events {
             self.beliefs.note(&mut self.journal, node, machine, event);
             if let Event::JoinState(JoinState::Outdated { generation }) = event {
