@@ -29,6 +29,8 @@ events! {
     HintMetNewerRing { key: Token, at: NodeIndex } "finds a newer ring at a fallback for {key}";
     HintRecovered { hint: Hash, batch: u64 } "finds a hint in its log";
     HintSent { key: Token, owner: Member } "sends its hint of {key} for {owner}";
+    /// Follows `HintSent`.
+    HintSentAround { key: Token } "sends that hint of {key} to home replicas, not to its owner";
     HintUnlogged { hint: Hash, batch: u64 } "logs the end of a hint";
     HintsOpened "has read all hints from its log";
     MintedForHint { key: Token, actor: Hash } "mints a write of {key} into a hint";

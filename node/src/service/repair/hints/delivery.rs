@@ -270,6 +270,9 @@ impl Holder for Task {
         let here = here.then(|| (self.shared.replica.clone(), object));
         super::note_key(key);
         event::HintSent { key: key.token(), owner: event::Member::named(owner) }.note();
+        if delivery.route != Route::Owner {
+            event::HintSentAround { key: key.token() }.note();
+        }
         self.governor.hint_sent(bytes);
         if let Some(datacenter) = delivery.datacenter {
             self.governor.wide_spent(bytes);

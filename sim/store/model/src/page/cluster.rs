@@ -77,11 +77,12 @@ const REPAIRS: [&str; 6] = [
 ];
 
 /// The events of a key that its life tells.
-const TOLD_IN_LIFE: [&str; 9] = [
+const TOLD_IN_LIFE: [&str; 10] = [
     node::HintDelivered::NAME,
     node::HintFailed::NAME,
     node::HintGrown::NAME,
     node::HintSent::NAME,
+    node::HintSentAround::NAME,
     node::HintStored::NAME,
     node::SiblingDropped::NAME,
     node::SiblingHeld::NAME,

@@ -118,7 +118,13 @@ impl Life<'_> {
             node::CopyDigested { digest } => self.digested(&events[1..], digest.0),
             node::HintGrown { owner } if of_key => self.hinted(events, owner.0),
             node::HintSent { owner } if of_key => {
-                self.with_hint(event, owner.0, Tone::Plain, "sends its hint");
+                let is_around = events.get(1).is_some_and(|e| e.kind == node::HintSentAround::NAME);
+                let does = if is_around {
+                    "sends other home replicas its hint"
+                } else {
+                    "sends its hint"
+                };
+                self.with_hint(event, owner.0, Tone::Plain, does);
             },
             node::HintFailed { owner } if of_key => {
                 self.with_hint(event, owner.0, Tone::Less, "gets no ack for its hint");
