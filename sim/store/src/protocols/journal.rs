@@ -48,6 +48,10 @@ pub(super) struct Journal {
     cases: BTreeMap<Check, u64>,
     /// The first check that failed.
     failure: Option<(Check, Line)>,
+    /// True until the next check after that one.
+    has_just_failed: bool,
+    /// What its story says after the lines of the trace.
+    proof: Vec<String>,
 }
 
 impl Journal {
@@ -93,6 +97,7 @@ impl Journal {
         holds: bool,
         why: impl FnOnce() -> String,
     ) {
+        self.has_just_failed = !holds && !self.has_failed();
         if self.has_failed() {
             return;
         }
@@ -100,6 +105,20 @@ impl Journal {
         if !holds {
             self.failure = Some((check, Line { at: self.now, topic, text: why() }));
         }
+    }
+
+    /// True if the last check is the first one that has failed.
+    pub(super) const fn has_just_failed(&self) -> bool {
+        self.has_just_failed
+    }
+
+    pub(super) fn proof(&self) -> &[String] {
+        &self.proof
+    }
+
+    /// Adds `lines` to the story of the failure.
+    pub(super) fn add_proof(&mut self, lines: Vec<String>) {
+        self.proof.extend(lines);
     }
 
     pub(super) const fn has_failed(&self) -> bool {
@@ -149,6 +168,7 @@ impl Journal {
             let mut finding = check.finding(format!("at {at:.3}s, {}.", failure.text));
             finding.at_ns = Some(failure.at.as_nanos());
             finding.proof = self.last_lines().iter().map(ToString::to_string).collect();
+            finding.proof.extend_from_slice(&self.proof);
             report.set_findings(vec![finding]);
         }
         report

@@ -47,6 +47,10 @@ pub(crate) fn story(plan: &ProtocolPlan) -> Story {
         let (at_ns, text) = (line.at.as_nanos(), line.text.clone());
         story.steps.push(Step { at_ns, who: String::new(), text, tone: Tone::Plain });
     }
+    let at_ns = story.report.findings().first().and_then(|lead| lead.at_ns).unwrap_or_default();
+    for text in journal.iter().flat_map(Journal::proof).cloned() {
+        story.steps.push(Step { at_ns, who: String::new(), text, tone: Tone::Plain });
+    }
     story
 }
 

@@ -69,6 +69,15 @@ fn a_failure_of_gossip_alone_shows_the_probes_too() {
 }
 
 #[test]
+fn a_failure_of_anti_entropy_alone_shows_the_merges_of_one_key() {
+    let folder = folder();
+    let sweep =
+        "sweep --search anti-entropy --seeds 1..40 -j1 --mutant merge-keeps-replaced-values";
+    let (_, found) = run(folder.path(), sweep);
+    assert!(found.contains("All writes of ") && found.contains(", and then has ["), "{found}");
+}
+
+#[test]
 fn a_repair_without_effect_names_its_messages() {
     let parts = ["takes and stores", "in an Exchange from", "and does not store it"];
     assert_story("pulled-objects-are-not-merged", &parts);

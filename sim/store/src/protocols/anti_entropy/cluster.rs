@@ -294,10 +294,12 @@ impl Cluster {
         let verified = self.nodes[node].schedule.verifiable(|other| is_awaited(other.0.into()));
         for partition in verified.iter().copied() {
             let (topic, replica) = (Topic::Partition(partition), self.replica(node, partition));
-            let lacking = replica.data.lacks(&replica.owed.take().unwrap_or_default()).count();
+            let owed = replica.owed.take().unwrap_or_default();
+            let lacking = Vec::from_iter(replica.data.lacks(&owed).cloned());
             self.journal.note(topic, format!("{} verifies partition {partition}", name(node)));
-            self.journal.check(COMPARE_BEFORE_VERIFY, topic, lacking == 0, || {
-                format!("{} verifies partition {partition}, and lacks {lacking} keys", name(node))
+            self.check_keys(COMPARE_BEFORE_VERIFY, partition, &lacking, || {
+                let count = lacking.len();
+                format!("{} verifies partition {partition}, and lacks {count} keys", name(node))
             });
         }
         if !verified.is_empty() {

@@ -1,6 +1,7 @@
 //! Anti-entropy alone: schedules, Merkle trees, exchanges, and the verification of copies.
 
 mod cluster;
+mod history;
 mod replica;
 mod session;
 
@@ -134,7 +135,7 @@ fn old_image(cluster: &mut Cluster, die: &mut Die) {
                 cluster.collected.add(&object, Pruning::default());
             }
             for home in cluster.live_homes(partition) {
-                cluster.replica(home, partition).set(key, None, None);
+                cluster.replica(home, partition).set(key, None);
             }
         }
         replace(cluster, node, partition, image, Data::default());
@@ -174,9 +175,9 @@ fn urgent_repair(cluster: &mut Cluster, die: &mut Die) {
         (!is_done).then(|| (Topic::General, format!("{work} is not done")))
     });
     for (partition, owed) in partitions.into_iter().zip(owed) {
-        let lacking = cluster.replica(node, partition).data.lacks(&owed).count();
-        cluster.journal.check(REPAIR_DONE, Topic::Partition(partition), lacking == 0, || {
-            format!("{work} is done, and partition {partition} lacks {lacking} keys")
+        let lacking = Vec::from_iter(cluster.replica(node, partition).data.lacks(&owed).cloned());
+        cluster.check_keys(REPAIR_DONE, partition, &lacking, || {
+            format!("{work} is done, and partition {partition} lacks {} keys", lacking.len())
         });
     }
     cluster.nodes[node].schedule.fill(cluster.journal.now(), None);
@@ -224,16 +225,16 @@ fn heal(cluster: &mut Cluster) {
         cluster.set_up(node, true);
     }
     expect_equal(cluster);
-    for (node, own) in cluster.nodes.iter().enumerate() {
-        for (&partition, replica) in &own.replicas {
-            let (topic, written) =
-                (Topic::Partition(partition), &cluster.written[partition as usize]);
-            cluster.journal.check(CONVERGENCE, topic, replica.data == *written, || {
-                let lost = replica.data.lacks(written).count();
-                let back = written.lacks(&replica.data).count();
-                format!("in partition {partition}, {lost} keys are lost and {back} have come back")
+    for node in 0..cluster.nodes.len() {
+        for partition in partitions_of(cluster, node) {
+            let written = cluster.written[partition as usize].clone();
+            let wrong = cluster.replica(node, partition).data.differences(&written);
+            cluster.check_keys(CONVERGENCE, partition, &wrong, || {
+                let count = wrong.len();
+                format!("{count} keys of partition {partition} differ from what was written")
             });
-            cluster.journal.check(HASH_TREES, topic, replica.has_right_tree(), || {
+            let has_right_tree = cluster.replica(node, partition).has_right_tree();
+            cluster.journal.check(HASH_TREES, Topic::Partition(partition), has_right_tree, || {
                 format!("the tree of partition {partition} at {} is wrong", name(node))
             });
         }
@@ -286,8 +287,21 @@ fn expect(
         cluster
             .journal
             .check(check, topic, waited <= allowed, || format!("{text} after {waited:.1?}"));
+        if waited > allowed
+            && let Topic::Partition(partition) = topic
+            && let Some(key) = first_difference(cluster, partition)
+        {
+            cluster.tell_history(&key);
+        }
         cluster.run_for(bound / 16);
     }
+}
+
+/// A key in which two live replicas of `partition` differ.
+fn first_difference(cluster: &Cluster, partition: u32) -> Option<Key> {
+    let data = |home: usize| &cluster.nodes[home].replicas[&partition].data;
+    let homes = cluster.live_homes(partition);
+    homes.iter().find_map(|home| data(*home).differences(data(homes[0])).into_iter().next())
 }
 
 /// Writes some keys. Each write reaches some of its live replicas, and none of those `left_out`.

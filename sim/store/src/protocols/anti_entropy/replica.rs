@@ -13,6 +13,8 @@ use starling::domain::knob;
 use starling::domain::object::Object;
 use starling::runtime::time::Instant;
 
+use super::history::{Cause, Change};
+
 /// The contents of a partition. A clone is a cheap snapshot.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Data(Arc<BTreeMap<Key, Arc<Object>>>);
@@ -55,6 +57,12 @@ impl Data {
         other.0.iter().for_each(|(key, object)| self.merge(key, object));
     }
 
+    /// The keys whose objects differ from those of `other`.
+    pub(super) fn differences(&self, other: &Self) -> Vec<Key> {
+        let keys = self.keys().chain(other.keys().filter(|key| self.get(key).is_none()));
+        keys.filter(|key| self.get(key) != other.get(key)).cloned().collect()
+    }
+
     /// The keys of which `other` has a write that this lacks.
     pub(super) fn lacks<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a Key> {
         let newer = other.0.iter().filter(|(key, object)| self.merged(key, object).is_some());
@@ -67,26 +75,29 @@ pub(super) struct Replica {
     pub(super) tree: PartitionTree,
     /// While it is unverified: what it must have before that ends.
     pub(super) owed: Option<Data>,
+    pub(super) changes: Vec<Change>,
     /// The page that a scan has read, and the tree has not got yet.
     page: Option<Vec<(Key, u64)>>,
 }
 
 impl Replica {
     pub(super) fn new(range: PartitionRange) -> Self {
-        Self { data: Data::default(), tree: PartitionTree::empty(range), owed: None, page: None }
+        let tree = PartitionTree::empty(range);
+        Self { data: Data::default(), tree, owed: None, changes: Vec::new(), page: None }
     }
 
     pub(super) const fn is_unverified(&self) -> bool {
         self.owed.is_some()
     }
 
-    /// Stores `object`. `recent_at` is the time of a client's write.
-    pub(super) fn set(
-        &mut self,
-        key: &Key,
-        object: Option<Arc<Object>>,
-        recent_at: Option<Instant>,
-    ) {
+    /// Stores `object` in place of what it has.
+    pub(super) fn set(&mut self, key: &Key, object: Option<Arc<Object>>) {
+        self.store(key, object.clone(), None);
+        self.changes.push(Change { key: key.clone(), cause: Cause::Replacement, after: object });
+    }
+
+    /// `recent_at` is the time of a client's write.
+    fn store(&mut self, key: &Key, object: Option<Arc<Object>>, recent_at: Option<Instant>) {
         let new = object.as_ref().map(|object| object.digest());
         let old = self.data.set(key, object).map(|object| object.digest());
         self.tree.change(key, (old, new), recent_at);
@@ -99,8 +110,18 @@ impl Replica {
         object: &Arc<Object>,
         recent_at: Option<Instant>,
     ) -> Option<(Key, Arc<Object>)> {
+        let differs = self.data.get(key) != Some(object);
         if let Some(merged) = self.data.merged(key, object) {
-            self.set(key, Some(merged), recent_at);
+            self.store(key, Some(merged), recent_at);
+        }
+        // A merge that changes nothing may be the mistake.
+        if differs {
+            let cause = match recent_at {
+                Some(_) => Cause::Write(object.clone()),
+                None => Cause::Exchange(object.clone()),
+            };
+            let after = self.data.get(key).cloned();
+            self.changes.push(Change { key: key.clone(), cause, after });
         }
         let own = self.data.get(key).filter(|own| *own != object && !self.is_unverified())?;
         Some((key.clone(), own.clone()))

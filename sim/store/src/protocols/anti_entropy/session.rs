@@ -250,7 +250,7 @@ impl Cluster {
         let Reconciled { keep, send } =
             verification::reconcile_under(&self.collected, Policy::Siblings, &own, &others, None);
         let keep = (!keep.is_empty()).then(|| Arc::new(keep));
-        self.replica(session.node, partition).set(key, keep, None);
+        self.replica(session.node, partition).set(key, keep);
         if !send.is_empty() {
             self.replica(session.with, partition).merge(key, &Arc::new(send), None);
         }
@@ -272,13 +272,19 @@ impl Cluster {
             let changed = mine.lacks(&self.replica(session.node, partition).data).count()
                 + theirs.lacks(&self.replica(session.with, partition).data).count();
             let moved = (summary.sent + summary.received) as usize;
-            self.journal.check(EXCHANGE_MESSAGES, topic, moved <= 3 * changed, || {
+            let is_thrifty = moved <= 3 * changed;
+            self.journal.check(EXCHANGE_MESSAGES, topic, is_thrifty, || {
                 format!("{own} and {other} move {moved} objects, and only {changed} differ")
             });
+            if !is_thrifty && let Some(key) = mine.differences(theirs).first() {
+                self.tell_history(key);
+            }
             for (node, before) in [(session.node, theirs), (session.with, mine)] {
-                let lacking = self.replica(node, partition).data.lacks(before).count();
-                self.journal.check(EXCHANGE_COMPLETE, topic, lacking == 0, || {
-                    format!("{own} is done with {other}, and {} lacks {lacking} keys", name(node))
+                let data = &self.replica(node, partition).data;
+                let lacking = Vec::from_iter(data.lacks(before).cloned());
+                self.check_keys(EXCHANGE_COMPLETE, partition, &lacking, || {
+                    let count = lacking.len();
+                    format!("{own} is done with {other}, and {} lacks {count} keys", name(node))
                 });
             }
         }
