@@ -16,7 +16,7 @@ const NO_SPIN: Check = Check::safety(Invariant::Bounds, "no-spin");
 const STEPS_PER_SECOND_MAX: u64 = 1_000_000;
 
 /// A failure shows so many lines of its topic, and as many general ones.
-const SHOWN_MAX: usize = 10;
+const SHOWN_MAX: usize = 7;
 
 /// What a line or a check is about. A failure shows the lines of its topic, and the general ones.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -59,7 +59,9 @@ fn mutants_fail_in_their_checks_with_a_short_trace() {
             run(&plan, Keeping::Nothing).0.explanation()
         };
         let found = (1..100).map(explain).find(|text| text.contains(check));
-        let lines = found.unwrap_or_else(|| panic!("{check} misses {mutant}")).lines().count();
+        let found = found.unwrap_or_else(|| panic!("{check} misses {mutant}"));
+        // The merges of a key follow the trace, with up to five lines for each replica.
+        let lines = found.lines().take_while(|line| !line.contains("All writes of ")).count();
         assert!((3..=17).contains(&lines), "{mutant}: {lines} lines");
     }
 }
