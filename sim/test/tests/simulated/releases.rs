@@ -60,7 +60,7 @@ fn saved_plans_are_read_whole_and_keep_their_verdicts() {
 
             old["mutant"] = Value::Null;
             project.write("../plan.json", &old.to_string());
-            project.expect("replay plan.json --schedules 2", 0, &["plan.json: ok", hit]);
+            project.expect("replay plan.json --counts --schedules 2", 0, &["plan.json: ok", hit]);
         }
     }
 }
