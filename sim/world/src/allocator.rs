@@ -216,7 +216,8 @@ mod tests {
     fn blocks_keep_their_bytes_while_others_come_grow_and_go() {
         let mut blocks: Vec<(*mut u8, Layout, u8)> = Vec::new();
         for turn in 0..20_000_usize {
-            let (size, mark) = (1 + turn * 7_919 % 12_000, turn as u8);
+            let size = 1 + turn * 7_919 % 12_000;
+            let mark = turn as u8;
             // SAFETY: each block is used with its own layout, and freed once.
             unsafe {
                 let layout = Layout::from_size_align(size, 1 << (turn % 7)).unwrap();

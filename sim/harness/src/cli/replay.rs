@@ -188,7 +188,7 @@ fn failure(report: &Report, steps: &[Step], has_all: bool) -> String {
     let mut paragraphs = Vec::new();
     let mut repeats: BTreeMap<String, usize> = BTreeMap::new();
     for finding in report.findings() {
-        if let Some(check) = finding.label().filter(|_| !has_all) {
+        if !has_all && let Some(check) = finding.label() {
             let earlier = repeats.entry(check).and_modify(|count| *count += 1).or_default();
             if *earlier > 0 {
                 continue;

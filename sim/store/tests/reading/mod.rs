@@ -96,7 +96,8 @@ fn each_level_of_detail_adds_to_the_verdict() {
     assert!(verdict.starts_with("plan.json: ok: ") && verdict.lines().count() == 1, "{verdict}");
     assert!(replay(" --counts").contains("hint_stored"));
 
-    let (words, details) = (replay(" -v"), replay(" -vv"));
+    let words = replay(" -v");
+    let details = replay(" -vv");
     for part in ["keeps a hint of b/k1 for n2", "drops v0 of b/k1 when it has merged a Replicate"] {
         assert!(words.contains(part) && details.contains(part), "{part}: {words}");
     }

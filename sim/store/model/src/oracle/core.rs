@@ -69,7 +69,9 @@ pub(super) fn check(evidence: &Evidence, found: &mut Ledger) {
             let violation = found.report_at(check, at_ns, explanation);
             let Missing { key, concern, .. } = subject(evidence, core, wait);
             violation.key = key.as_ref().and_then(|name| evidence.history.key_called(name));
-            violation.harness_key = key.filter(|_| violation.key.is_none());
+            if violation.key.is_none() {
+                violation.harness_key = key;
+            }
             violation.concern = concern;
         } else if at_ns > wait.from_ns + wait.bound_ns {
             found.count_late(check);

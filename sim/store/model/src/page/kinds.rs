@@ -70,7 +70,7 @@ pub(super) fn field(event: &Event, meaning: Meaning) -> Option<u64> {
 /// The partition that `event` is about.
 pub(super) fn partition(event: &Event) -> Option<u32> {
     let (name, _) = kind(event)?.fields[0]?;
-    u32::try_from(event.a).ok().filter(|_| name == "partition")
+    if name == "partition" { u32::try_from(event.a).ok() } else { None }
 }
 
 /// The events that repeat the one next to them, or count what a node does all the time.

@@ -438,9 +438,10 @@ impl Life<'_> {
                 None => self.names.write(*dot),
             }
         };
-        let brought = match new.is_empty() {
-            true => "no new write".to_owned(),
-            false => list(&Vec::from_iter(new.iter().map(asked))),
+        let brought = if new.is_empty() {
+            "no new write".to_owned()
+        } else {
+            list(&Vec::from_iter(new.iter().map(asked)))
         };
         match (cause, cause.source(self.names)) {
             (_, Some(source)) => format!(" when it merges {source}, which brings {brought}"),
