@@ -5,7 +5,8 @@
 //!         lock the data folder, replay the log
 //!         listen, gossip, become the member of the configured name
 //!         find the ring, reserve epochs, reserve disk space for the next start
-//!         connect to peers, start background work, serve
+//!         connect to peers, start background work
+//!         let the peers say whether the data folder is old, serve
 //! stop:   say goodbye to other members
 //!         stop background work, let requests finish, close connections
 //!         flush and close the log
@@ -31,6 +32,7 @@ use futures_util::{FutureExt, future};
 use rand::Rng as _;
 
 use crate::config::{self, Config};
+use crate::domain::event;
 use crate::domain::formats::FormatLevel;
 use crate::domain::membership::{self, ClusterId, JoinState, Machine, MemberInfo, Rule, StoredIds};
 use crate::domain::policy::Policies;
@@ -44,6 +46,7 @@ use crate::http::server::{ClientTls, Limits, Server};
 use crate::http::starting::CurrentDispatcher;
 use crate::http::{App, Background, router};
 use crate::rpc::identity::LocalInfo;
+use crate::rpc::notice::Notices;
 use crate::rpc::{self, Peer, Peers};
 use crate::runtime::net::{TcpListener, UdpSocket};
 use crate::runtime::{mutant, rng, task, time};
@@ -160,6 +163,7 @@ pub struct Node {
     peers: Peers,
     /// Saves the members and the cluster id, and runs the recovery of the data folder.
     roster: task::JoinHandle<()>,
+    notices: Arc<Notices>,
     drain: Duration,
 }
 
@@ -252,6 +256,8 @@ impl Node {
 
         join(&config, &engine, &gossip).await?;
         let local = policies.introduce(local_info(&config, &engine, &gossip)).with_tls(tls);
+        let local =
+            local.with_notices(Notices::of_log(engine.log_opened_at(), engine.log_reached()));
         roster::recall(&config.data, &local).await?;
         let peers = Peers::start(&local, Vec::new(), peer_options(&config));
         let RingState { record, acceptor, holdings, .. } =
@@ -270,8 +276,8 @@ impl Node {
         }
         let number = ring.number();
         let connect = connector(&config, &gossip, &peers);
-        let cluster = Cluster::new((&config.node, &config.own().datacenter), ring, connect)
-            .with_fence(local.fence());
+        let cluster =
+            Cluster::new((&config.node, &config.own().datacenter), ring, connect).named_by(&local);
         let cluster = Arc::new(cluster);
         gossip.publish_to(cluster.clone(), peers.clone());
         gossip.set_ring(number);
@@ -300,14 +306,18 @@ impl Node {
             metrics.clone(),
             (config.limits.peer_requests / 8, config.limits.pair_bytes),
         );
-        let rpc = RpcServer::start(rpc_listener, &local, service, &config);
+        let service = Arc::new(service);
+        let rpc = RpcServer::start(rpc_listener, &local, service.clone(), &config);
         let drain = Duration::from_millis(config.timeouts.drain_ms);
         let serving = Stage::Serving(background.ring.clone(), local.clone());
-        let recovery = Recovery::new(&engine, &gossip, serving).follow();
+        let recovery = Recovery::new(&engine, &gossip, serving);
+        recovery.ask_witnesses().await;
+        event::WitnessesAsked.note();
+        service.open();
+        let recovery = recovery.follow();
         let cluster_id = id_keeper.follow(gossip.clone(), cluster.clone());
-        let remember = move |seen| local.remember(seen);
-        let roster =
-            roster::follow_and_tell(config.data.clone(), cluster, gossip.clone(), remember);
+        let notices = local.notices().clone();
+        let roster = roster::follow(config.data.clone(), cluster, gossip.clone(), local);
         let roster = task::spawn(future::join3(roster, recovery, cluster_id).map(drop));
         let app =
             Arc::new(App::new(config, coordinator, replica, gossip, background, metrics, secrets));
@@ -316,7 +326,7 @@ impl Node {
         app.set_ready(true);
         let Config { node, http: http_address, rpc: rpc_address, .. } = &app.config;
         tracing::info!(%node, http = %http_address, rpc = %rpc_address, "ready");
-        Ok(Self { app, engine, http, rpc, peers, roster, drain })
+        Ok(Self { app, engine, http, rpc, peers, roster, notices, drain })
     }
 
     /// Waits until the node has to stop by itself.
@@ -350,6 +360,9 @@ impl Node {
         // It writes to the data folder, and another process may open it once the engine is closed.
         self.roster.abort();
         let _ended = self.roster.await;
+        if let Err(error) = roster::save_logs(&self.app.config.data, &self.notices).await {
+            tracing::warn!(%error, "cannot save how far the logs of other nodes have come");
+        }
         if let Err(error) = self.engine.close().await {
             tracing::error!(%error, "cannot flush the log: writes that were not acked may be lost");
         }
@@ -606,10 +619,10 @@ impl RpcServer {
     fn start(
         listener: TcpListener,
         local: &LocalInfo,
-        service: PeerService,
+        service: Arc<PeerService>,
         config: &Config,
     ) -> Self {
-        let server = rpc::Server::new(local, Arc::new(service), rpc_options(config));
+        let server = rpc::Server::new(local, service, rpc_options(config));
         let (stop, stopped) = tokio::sync::oneshot::channel();
         let running = server.clone();
         let serving = task::spawn(async move {

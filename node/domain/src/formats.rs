@@ -22,8 +22,10 @@ const RANDOM_BITS: u32 = 36;
 impl FormatLevel {
     /// The requests for a report and for watermarks have tags of their own.
     pub const REPORT_TAGS: Self = Self(6);
+    /// Connections carry notices of the sender's log and ring.
+    pub const NOTICES: Self = Self(7);
     /// The level of this program.
-    pub const CURRENT: Self = Self::REPORT_TAGS;
+    pub const CURRENT: Self = Self::NOTICES;
     /// The level of the oldest release from which an upgrade is rolling.
     pub const OLDEST: Self = Self(5);
     /// The version of that release.

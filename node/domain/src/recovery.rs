@@ -25,7 +25,8 @@ use crate::ring::{NodeIndex, PartitionId, Ring};
 pub enum Evidence {
     /// It has the marker of a snapshot.
     Snapshot,
-    /// Gossip, a handshake or a rival shows that another process had this generation of it.
+    /// Gossip, a handshake or a rival shows that another process had this generation of it. Or a
+    /// peer knows that the log had come further before this generation began.
     Generation(u64),
     /// A ring has moved a replica that the directory claims.
     MovedReplica,

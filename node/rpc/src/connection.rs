@@ -19,6 +19,7 @@ use super::identity::{PeerInfo, Sighting};
 use super::introduction::{self, HANDSHAKE_BYTES_MAX, HandshakeError, HandshakeRefusal};
 use super::lock;
 use super::message::{self, Reply, Request};
+use super::notice::{self, Notifier};
 use super::outbox::{self, Outbox};
 use super::reconnect::PING;
 use super::server::{Handled, Inner, count};
@@ -60,11 +61,13 @@ pub(super) async fn run(server: Arc<Inner>, stream: TcpStream, addr: SocketAddr)
     let Some((peer, stream)) = welcome(&server, stream, &mut frames, addr).await else { return };
     frames.set_payload_bytes_max(server.options.payload_bytes_max);
     let (mut read, mut write) = tokio::io::split(stream);
+    let notifier = Notifier::new(&peer);
     let connection = Arc::new(Connection {
         server,
         peer,
         outgoing: Mutex::new(Outgoing {
             outbox: Outbox::default(),
+            notifier,
             is_awaited: false,
             closed: false,
             last_moved: time::now(),
@@ -172,6 +175,7 @@ struct Connection {
 
 struct Outgoing {
     outbox: Outbox,
+    notifier: Notifier,
     /// True if a task waits for room.
     is_awaited: bool,
     /// True if nothing is written any more.
@@ -206,6 +210,11 @@ impl Connection {
         while let Some(frame) = frames.next_frame()? {
             match frame.kind {
                 Kind::Request => {}
+                Kind::Notice => {
+                    let is_old = notice::take(&self.server.local, &self.peer, frame.payload)?;
+                    lock(&self.outgoing).notifier.set_peer_old(is_old);
+                    continue;
+                }
                 kind @ (Kind::Hello
                 | Kind::Welcome
                 | Kind::Refused
@@ -281,8 +290,10 @@ impl Connection {
         if outgoing.closed {
             return true;
         }
-        let frames = &mut outgoing.outbox.frames;
+        let Outgoing { outbox, notifier, .. } = &mut *outgoing;
+        let frames = &mut outbox.frames;
         let was_empty = frames.is_empty();
+        notifier.append_news(&self.server.local, frames);
         message::encode_reply(number, reply, options.payload_bytes_max, frames);
         let has_room = outgoing.outbox.queued_bytes() < options.reply_bytes_max;
         drop(outgoing);

@@ -56,6 +56,8 @@ pub enum Kind {
     Reply,
     /// Sent by the called side when it stops: it takes no new requests. No payload.
     Goodbye,
+    /// A [notice](super::notice), from either side, between requests or replies.
+    Notice,
 }
 
 impl Kind {
@@ -67,6 +69,7 @@ impl Kind {
             Kind::Request => 4,
             Kind::Reply => 5,
             Kind::Goodbye => 6,
+            Kind::Notice => 7,
         }
     }
 
@@ -78,6 +81,7 @@ impl Kind {
             4 => Kind::Request,
             5 => Kind::Reply,
             6 => Kind::Goodbye,
+            7 => Kind::Notice,
             _ => return None,
         })
     }

@@ -4,6 +4,7 @@
 use super::frame::{FrameReader, PAYLOAD_BYTES_MAX};
 use super::introduction::{HandshakeRefusal, Introduction};
 use super::message::{decode_reply, decode_request};
+use super::notice::Notice;
 use starling_runtime::time::Instant;
 
 /// The time from which the deadlines of messages count.
@@ -25,6 +26,7 @@ pub fn message(payload: &[u8]) {
     decode_reply(payload).ok();
     Introduction::decode(payload).ok();
     HandshakeRefusal::decode(payload).ok();
+    Notice::decode(payload).ok();
 }
 
 #[cfg(test)]

@@ -21,15 +21,17 @@ use tokio::sync::Notify;
 use super::changes::Changes;
 use super::introduction::NAME_BYTES_MAX;
 use super::lock;
+use crate::notice::Notices;
 use crate::terms::PolicyTerms;
 use crate::tls::Tls;
 use starling_domain::causality::NodeId;
 use starling_domain::formats::FormatLevel;
 use starling_domain::membership::ClusterId;
+use starling_domain::ring::RingName;
 use starling_runtime::rng;
 
 /// Limit of the names, and of the ids, that are remembered.
-const REMEMBERED_MAX: usize = 4096;
+pub(super) const REMEMBERED_MAX: usize = 4096;
 
 /// A process of a node, as other nodes have seen it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,6 +63,9 @@ pub trait Directory: Send + Sync {
 
     /// True if a connection with this process may go on, although only one side has an id.
     fn vouches_for(&self, name: &str, seen: &Sighting) -> bool;
+
+    /// Takes note that the member `name` has `ring`.
+    fn note_ring(&self, name: &str, ring: RingName);
 }
 
 /// The identity of this process, and the peers that it has met. Clones share the latter.
@@ -78,6 +83,7 @@ pub struct LocalInfo {
     arrivals: Arc<Changes>,
     /// The fence of this node's ring.
     fence: Arc<AtomicU32>,
+    notices: Arc<Notices>,
     /// Encrypts connections. `None`: they are not encrypted.
     tls: Option<Tls>,
     pub(super) directory: Option<Arc<dyn Directory>>,
@@ -113,6 +119,7 @@ impl LocalInfo {
             warned,
             arrivals,
             fence,
+            notices: Arc::default(),
             tls: None,
             directory: None,
         }
@@ -126,6 +133,16 @@ impl LocalInfo {
     /// Lets connections ask gossip.
     pub fn with_directory(self, directory: Arc<dyn Directory>) -> Self {
         Self { directory: Some(directory), ..self }
+    }
+
+    /// Sets what connections tell about this node's log.
+    pub fn with_notices(self, notices: Notices) -> Self {
+        Self { notices: Arc::new(notices), ..self }
+    }
+
+    /// What connections tell about this node, and what they have heard about its peers.
+    pub fn notices(&self) -> &Arc<Notices> {
+        &self.notices
     }
 
     /// What encrypts connections. `None`: they are not encrypted.
@@ -208,10 +225,20 @@ impl LocalInfo {
         *heeded = Some(generation).max(*heeded);
     }
 
-    /// Waits until a handshake has failed for that. Returns the generation that it showed.
+    /// Waits until a handshake has failed for that, or a notice has said that the log is too short.
+    /// Returns the generation that is outdated.
     pub async fn outdated(&self) -> u64 {
         self.warned.notified().await;
         lock(&self.met).warning
+    }
+
+    /// Takes a peer's word that this process began on an older copy of its directory.
+    pub(super) fn take_warning(&self) {
+        let mut met = lock(&self.met);
+        if self.sighting.generation > met.warning {
+            met.warning = self.sighting.generation;
+            self.warned.notify_one();
+        }
     }
 
     /// Takes what a peer has seen of this node. True if the handshake must fail.

@@ -166,7 +166,7 @@ pub(super) async fn call<S: AsyncRead + AsyncWrite + Unpin>(
         Kind::Refused => {
             return Err(HandshakeError::Refused(HandshakeRefusal::decode(&payload)?));
         }
-        Kind::Hello | Kind::Request | Kind::Reply | Kind::Goodbye => {
+        Kind::Hello | Kind::Request | Kind::Reply | Kind::Goodbye | Kind::Notice => {
             return Err(HandshakeError::Unexpected(kind));
         }
     }

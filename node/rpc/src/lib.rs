@@ -7,7 +7,8 @@
 //! ```
 //!
 //! - [`message`]: the requests and their replies; [`frame`]: the bytes on a connection;
-//!   [`introduction`]: which nodes may connect; [`identity`]: which process a peer is.
+//!   [`introduction`]: which nodes may connect; [`identity`]: which process a peer is;
+//!   [`notice`]: how far its log has come, and which ring it has.
 //! - `peers`, `peer`, `link`: the calling side. A task for each peer keeps one connection up.
 //!   [`Peer::call`] encodes the request at the end of the peer's outbox and returns a future of the
 //!   reply.
@@ -38,6 +39,7 @@ pub mod fuzzing;
 pub mod identity;
 pub mod introduction;
 pub mod message;
+pub mod notice;
 pub mod probe;
 pub mod terms;
 pub mod tls;

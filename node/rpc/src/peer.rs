@@ -25,6 +25,7 @@ use super::frame::{FrameReader, Kind};
 use super::identity::{LocalInfo, PeerInfo};
 use super::lock;
 use super::message::{self, Call, NodeStatus, Ping, Received, RequestHead};
+use super::notice::{self, Notifier};
 use super::options::Options;
 use super::outbox::{self, Outbox};
 use super::pending::Pending;
@@ -180,6 +181,16 @@ impl Peer {
         self.shared.connect_now.notify_one();
     }
 
+    /// Sends the [notice](crate::notice) now that would go with the next call, if there is news.
+    pub fn send_notice(&self) {
+        let Channel { outbox, notifier, .. } = &mut *lock(&self.shared.channel);
+        let was_empty = outbox.frames.is_empty();
+        notifier.append_news(&self.shared.local, &mut outbox.frames);
+        if was_empty && !outbox.frames.is_empty() {
+            self.shared.has_frames.notify_one();
+        }
+    }
+
     /// Number of calls without an answer.
     pub fn in_flight(&self) -> usize {
         lock(&self.shared.channel).pending.waiting()
@@ -324,6 +335,7 @@ pub(super) struct Channel {
     /// `None`: not connected.
     pub(super) signs_of_life: Option<SignsOfLife>,
     pub(super) outbox: Outbox,
+    pub(super) notifier: Notifier,
     pub(super) pending: Pending,
     /// When the last call began, or the connection did.
     pub(super) last_used: Instant,
@@ -360,6 +372,7 @@ impl Shared {
             has_failed: false,
             signs_of_life: None,
             outbox: Outbox::default(),
+            notifier: Notifier::default(),
             pending: Pending::default(),
             last_used: since,
             next_tick: since,
@@ -424,6 +437,7 @@ impl Shared {
             return Err(NotSent::QueueFull.into());
         }
         let was_empty = channel.outbox.frames.is_empty();
+        channel.notifier.append_news(&self.local, &mut channel.outbox.frames);
         let number = channel.pending.insert(head.deadline, channel.outbox.position());
         let fence = self.local.fence().load(Ordering::Acquire);
         let remaining = head.deadline.since(now);
@@ -445,6 +459,8 @@ impl Shared {
         };
         if encoded.is_err() {
             channel.pending.forget(number);
+            // A notice may be queued, and the next call would not wake the writer for it.
+            self.has_frames.notify_one();
             return Err(NotSent::TooLarge { max: options.payload_bytes_max }.into());
         }
         channel.counters.calls += 1;
@@ -483,6 +499,14 @@ impl Shared {
         Ok(())
     }
 
+    fn on_notice(&self, payload: &[u8]) -> Result<(), LinkError> {
+        // The notice goes to gossip, whose lock must not be taken under that of the channel.
+        let Some(peer) = lock(&self.channel).info.clone() else { return Ok(()) };
+        let is_old = notice::take(&self.local, &peer, payload)?;
+        lock(&self.channel).notifier.set_peer_old(is_old);
+        Ok(())
+    }
+
     /// Sets the state, and wakes the tasks that wait for a change of it.
     pub(super) fn enter(&self, channel: &mut Channel, state: PeerState, now: Instant) {
         let is_unconnected =
@@ -517,6 +541,7 @@ impl Shared {
         };
         channel.pending.fail_all(fail, &mut wakers);
         channel.outbox.clear();
+        channel.notifier = Notifier::default();
         channel.counters.lost += lost as u64;
         let was_connected = channel.signs_of_life.take().is_some();
         channel.counters.disconnects += u64::from(was_connected && state == PeerState::Down);
@@ -577,6 +602,7 @@ fn read_batch(shared: &Shared, frames: &mut FrameReader) -> Result<(), LinkError
         match frame.kind {
             Kind::Reply => shared.on_reply(frame.payload)?,
             Kind::Goodbye => shared.on_goodbye(),
+            Kind::Notice => shared.on_notice(frame.payload)?,
             kind @ (Kind::Hello | Kind::Welcome | Kind::Refused | Kind::Request) => {
                 return Err(LinkError::Unexpected(kind));
             }

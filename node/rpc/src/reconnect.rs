@@ -33,6 +33,7 @@ use super::identity::PeerInfo;
 use super::introduction::{self, HANDSHAKE_BYTES_MAX, HandshakeError, HandshakeRefusal};
 use super::lock;
 use super::message::{self, NodeStatus, Ping};
+use super::notice::Notifier;
 use super::options::Options;
 use super::peer::{Channel, Shared, run_connection};
 use super::status::PeerState;
@@ -289,6 +290,7 @@ impl Shared {
             clock_asked: local_time(),
         };
         channel.signs_of_life = Some(signs_of_life);
+        channel.notifier = Notifier::new(&info);
         channel.info = Some(info);
         self.disk.store(0, Ordering::Relaxed);
         self.onward_lag_us.store(0, Ordering::Relaxed);
@@ -405,6 +407,7 @@ impl Shared {
             }
             (signs.ping_sent, signs.heard_before_ping) = (Some(now), signs.last_heard);
             let frames = &mut channel.outbox.frames;
+            channel.notifier.append_news(&self.local, frames);
             let max = self.options.payload_bytes_max;
             signs.clock_asked = local_time();
             message::encode_request(PING, (0, 0), dead_after, &Ping, max, frames)?;

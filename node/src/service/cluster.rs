@@ -37,8 +37,10 @@ pub(super) use self::speed::CallKind;
 pub use self::view::{Homes, View};
 use super::base::worker::listed;
 use crate::domain::membership::Health;
-use crate::domain::ring::{NodeIndex, PartitionId, ReplicaId, Ring, RingNumber};
+use crate::domain::ring::{NodeIndex, PartitionId, ReplicaId, Ring, RingName, RingNumber};
 use crate::rpc::Peer;
+use crate::rpc::identity::LocalInfo;
+use crate::rpc::notice::Notices;
 use crate::runtime::sync::lock;
 
 /// Members with a newer ring that are remembered. One of them is enough, unless it is slow.
@@ -66,6 +68,8 @@ pub struct Cluster {
     /// The [fence](crate::domain::ring::RingRecord::fence) of the ring. Each request to another
     /// node tells it.
     fence: Arc<AtomicU32>,
+    /// Name the ring to each peer.
+    notices: Arc<Notices>,
 }
 
 impl Cluster {
@@ -88,14 +92,21 @@ impl Cluster {
             newer_heard: Notify::new(),
             changed: Notify::new(),
             fence: Arc::default(),
+            notices: Arc::default(),
         }
     }
 
-    /// Writes the ring's fence to `fence`, which each request to other nodes carries.
+    /// Has the connections of `local` name the ring, and each request carry its fence.
     #[must_use]
-    pub(crate) fn with_fence(self, fence: Arc<AtomicU32>) -> Self {
-        fence.store(self.view().ring.request_fence(), Ordering::Release);
-        Self { fence, ..self }
+    pub(crate) fn named_by(self, local: &LocalInfo) -> Self {
+        let cluster = Self { fence: local.fence(), notices: local.notices().clone(), ..self };
+        cluster.name_ring(cluster.view().ring());
+        cluster
+    }
+
+    fn name_ring(&self, ring: &Ring) {
+        self.fence.store(ring.request_fence(), Ordering::Release);
+        self.notices.set_ring(ring.record().name());
     }
 
     /// Name of this node.
@@ -114,8 +125,11 @@ impl Cluster {
         let before = self.view();
         let own = (&*self.name, &*self.datacenter);
         let view = View::new(own, &self.connect, ring, Some(&before));
-        self.fence.store(view.ring.request_fence(), Ordering::Release);
-        *self.view.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(view);
+        // A peer that hears of the ring fetches it at once, and has to wait for this lock.
+        let mut present = self.view.write().unwrap_or_else(PoisonError::into_inner);
+        self.name_ring(&view.ring);
+        *present = Arc::new(view);
+        drop(present);
         self.note_change();
     }
 
@@ -158,6 +172,13 @@ impl Cluster {
         let next = candidates[(at + 1) % candidates.len()];
         if holder.compare_exchange(node.0, next.0, Ordering::Relaxed, Ordering::Relaxed).is_ok() {
             self.note_change();
+        }
+    }
+
+    /// Takes note that the member called `name` has `ring`.
+    pub(super) fn note_ring(&self, name: &str, ring: RingName) {
+        if ring.number > self.view().ring.number() {
+            self.note_newer_ring(name);
         }
     }
 

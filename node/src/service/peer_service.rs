@@ -1,6 +1,7 @@
 //! Answers the requests of other nodes: stores, reads and coordinates for them.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -50,6 +51,8 @@ pub struct PeerService {
     /// be left to others.
     watches: Arc<Semaphore>,
     pair_bytes_max: usize,
+    /// False until the peers have had their time to say that the data directory is old.
+    is_open: AtomicBool,
 }
 
 impl PeerService {
@@ -77,7 +80,13 @@ impl PeerService {
             metrics,
             watches,
             pair_bytes_max,
+            is_open: AtomicBool::new(false),
         }
+    }
+
+    /// From now on, also answers requests about keys.
+    pub(crate) fn open(&self) {
+        self.is_open.store(true, Ordering::Release);
     }
 }
 
@@ -90,6 +99,9 @@ impl Handler for PeerService {
         let own = view.ring().request_fence();
         if fence > own {
             cluster.note_newer_ring(&from.name);
+        }
+        if !self.is_open.load(Ordering::Acquire) && !request.is_for_any_ring() {
+            return Err(Refusal::Unready);
         }
         let is_refused = fence < view.ring().record().fence()
             && !request.is_for_any_ring()

@@ -8,7 +8,8 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::Notify;
 
@@ -83,10 +84,23 @@ impl Engine {
         self.recovery.states().present
     }
 
+    /// The last batch that the log had when it was opened. If an earlier process of this directory
+    /// has [reached](Self::log_reached) a later one, the directory is old.
+    pub fn log_opened_at(&self) -> u64 {
+        self.shared.commits.opened_at
+    }
+
+    /// The last batch that this process has made durable; 0: none. It rises before any write of
+    /// that batch is acked as durable.
+    pub fn log_reached(&self) -> Arc<AtomicU64> {
+        self.shared.commits.reached.clone()
+    }
+
     /// Takes `evidence`, in memory. [`save_directory`](Self::save_directory) makes it durable.
     pub fn note_evidence(&self, evidence: Evidence) {
         let state = self.change_directory(|state| state.with(evidence, self.recovery.opened_ms));
         if state.findings().is_some() && !mutant("older-folder-is-trusted") {
+            event::DirectoryFoundOld.note();
             // A disk that is full or slow must not leave old data in use. The steps wait for it.
             drop(self.shared.verification.unverify(TokenRange::ALL, true));
         }

@@ -51,6 +51,8 @@ events! {
     KeptWriteRefused { key: Token } "has no room to keep a write of {key} apart";
     KeptWriteRemoved { key: Token } "drops a kept write of {key}: its partition was removed";
     LogCut { _, first_batch: u64 } "no longer needs the start of its log";
+    DirectoryFoundOld "finds that its data directory is old";
+    WitnessesAsked "has let its peers say whether its data directory is old";
     RecoveryEnded "ends the recovery of its old folder";
     UnverifiedWriteRefused { key: Token } "has no room for a write to its unverified copy of {key}";
     TableFileClosed "closes the file of a table, to open another";

@@ -69,7 +69,7 @@ pub mod vote;
 
 use std::ops::Range;
 
-pub use record::{DatacenterId, ReplicaId, RingNumber, RingRecord};
+pub use record::{DatacenterId, ReplicaId, RingName, RingNumber, RingRecord};
 
 use super::catalog::Catalog;
 use super::key::Token;

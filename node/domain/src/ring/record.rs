@@ -86,6 +86,15 @@ impl fmt::Display for RingNumber {
     }
 }
 
+/// What tells a ring from all others, also from one that was given its number a second time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct RingName {
+    /// Its number.
+    pub number: RingNumber,
+    /// Hash of its record and its catalog.
+    pub digest: u64,
+}
+
 /// Name of one of the N replicas that a partition has. A replica moves from node to node and keeps
 /// its id. No id is used again.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -239,6 +248,13 @@ impl RingRecord {
     /// Hash of the record without its catalog.
     pub fn digest(&self) -> u64 {
         murmur3(&self.to_bytes()).0
+    }
+
+    /// The name by which nodes compare their rings.
+    pub fn name(&self) -> RingName {
+        let mut bytes = self.to_bytes();
+        self.catalog.encode(&mut bytes);
+        RingName { number: self.number, digest: murmur3(&bytes).0 }
     }
 
     /// The encoding, without the catalog.

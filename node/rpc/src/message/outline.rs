@@ -30,7 +30,7 @@ pub fn first_frame(bytes: &[u8]) -> Result<Option<Outline>, FrameError> {
         Kind::Reply => decode_reply(frame.payload)
             .ok()
             .map(|(number, reply)| (number, reply.as_ref().map_or("Refused", reply_name))),
-        Kind::Hello | Kind::Welcome | Kind::Refused | Kind::Goodbye => None,
+        Kind::Hello | Kind::Welcome | Kind::Refused | Kind::Goodbye | Kind::Notice => None,
     };
     Ok(Some(Outline { len: HEADER_BYTES + frame.payload.len(), message }))
 }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 
 use super::{Gossip, Inner};
 use crate::domain::membership::ClusterId;
+use crate::domain::ring::RingName;
 use crate::rpc::identity::{Directory, Sighting};
 
 /// Gossip keeps the peers, which keep this. A strong reference would keep the socket open.
@@ -28,5 +29,13 @@ impl Directory for Members {
     fn vouches_for(&self, name: &str, seen: &Sighting) -> bool {
         let inner = self.0.upgrade();
         inner.is_some_and(|inner| inner.lock().machine.vouches_for(name, seen.node, seen.process))
+    }
+
+    fn note_ring(&self, name: &str, ring: RingName) {
+        if let Some(inner) = self.0.upgrade()
+            && let Some((cluster, _)) = inner.subscribers.get()
+        {
+            cluster.note_ring(name, ring);
+        }
     }
 }

@@ -7,7 +7,8 @@
 //! others moved would find none.
 //!
 //! It also holds the newest [generation](super::generation) of each data folder that the members
-//! have had. So an older copy of a folder is recognized even after all nodes were stopped.
+//! have had, and [how far](crate::rpc::notice) its log had come. So an older copy of a folder is
+//! recognized even after all nodes were stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -27,6 +28,7 @@ use crate::domain::formats::FormatLevel;
 use crate::domain::membership::{Health, MemberInfo};
 use crate::domain::ring::RingNumber;
 use crate::rpc::identity::{LocalInfo, Sighting};
+use crate::rpc::notice::{Notices, Reached};
 use crate::runtime::fs::{self, File, OpenMode};
 use crate::runtime::{mutant, time};
 use crate::service::cluster::Cluster;
@@ -38,7 +40,7 @@ const VERSION: u64 = 1;
 /// Shortest time between two replacements of the file, unless a new member can hold data.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
 
-/// The same if only generations have risen. Well below the quiet time of a tombstone.
+/// The same if only generations or logs have risen. Well below the quiet time of a tombstone.
 const SAVE_GENERATIONS_EVERY: Duration = Duration::from_secs(3);
 
 /// The same for each member while replicas move. A disk image from before a hand-over would serve
@@ -50,6 +52,13 @@ const SEEN_MAX: usize = 2048;
 
 /// The newest process of each data folder.
 type Seen = BTreeMap<NodeId, Sighting>;
+
+/// What this node knows about the age of the data folders of others.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Ages {
+    seen: Seen,
+    logs: BTreeMap<NodeId, Reached>,
+}
 
 /// The file has at least so many members, if there are any: proxies fill it up. A node that starts
 /// alone, and knows of one other member only, takes that one for down without asking a third
@@ -82,13 +91,27 @@ pub async fn load(folder: &Path) -> Result<Vec<MemberInfo>, RosterError> {
     Ok(load_all(folder).await?.0)
 }
 
-/// Tells `local` the generations that were saved, so that its handshakes warn older copies.
+/// Tells `local` the generations and logs that were saved, so that it warns older copies.
 pub(crate) async fn recall(folder: &Path, local: &LocalInfo) -> Result<(), RosterError> {
-    load_all(folder).await?.1.into_values().for_each(|seen| local.remember(seen));
+    let (_, ages) = load_all(folder).await?;
+    for seen in ages.seen.into_values() {
+        local.remember(seen);
+    }
+    local.notices().recall(ages.logs);
     Ok(())
 }
 
-async fn load_all(folder: &Path) -> Result<(Vec<MemberInfo>, Seen), RosterError> {
+/// Saves how far the logs of peers have come by now. Nothing else may write the file meanwhile.
+pub(crate) async fn save_logs(folder: &Path, notices: &Notices) -> Result<(), RosterError> {
+    let (members, saved) = load_all(folder).await?;
+    let logs = notices.of_peers();
+    if logs != saved.logs {
+        save_all(folder, &members, &Ages { logs, ..saved }).await?;
+    }
+    Ok(())
+}
+
+async fn load_all(folder: &Path) -> Result<(Vec<MemberInfo>, Ages), RosterError> {
     let file = match File::open(&folder.join(NAME), OpenMode::Read).await {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Default::default()),
@@ -99,7 +122,7 @@ async fn load_all(folder: &Path) -> Result<(Vec<MemberInfo>, Seen), RosterError>
     let value: Value =
         serde_json::from_slice(&bytes).map_err(|error| RosterError::Damaged(error.to_string()))?;
     read(&value)
-        .zip(read_seen(&value))
+        .zip(read_ages(&value))
         .ok_or_else(|| RosterError::Damaged("a field is missing or has a wrong type".to_owned()))
 }
 
@@ -108,17 +131,17 @@ async fn load_all(folder: &Path) -> Result<(Vec<MemberInfo>, Seen), RosterError>
 /// # Errors
 /// The disk's error. The old file is still there then.
 pub async fn save(folder: &Path, members: &[MemberInfo]) -> io::Result<()> {
-    save_all(folder, members, &Seen::new()).await
+    save_all(folder, members, &Ages::default()).await
 }
 
-async fn save_all(folder: &Path, members: &[MemberInfo], seen: &Seen) -> io::Result<()> {
+async fn save_all(folder: &Path, members: &[MemberInfo], ages: &Ages) -> io::Result<()> {
     let path = folder.join(NAME);
     let new = folder.join(NEW_NAME);
     match fs::remove_file(&new).await {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
     }
-    let text = serde_json::to_vec_pretty(&write(members, seen))?;
+    let text = serde_json::to_vec_pretty(&write(members, ages))?;
     let file = File::open(&new, OpenMode::CreateNew).await?;
     file.write_all_at_and_sync(0, Bytes::from(text)).await?;
     drop(file);
@@ -129,28 +152,29 @@ async fn save_all(folder: &Path, members: &[MemberInfo], seen: &Seen) -> io::Res
 }
 
 /// Saves the members of the ring again when one has moved, or the ring has changed. Never returns.
-/// Dropping it leaves the old file or the new one.
-pub async fn follow(folder: PathBuf, cluster: Arc<Cluster>, gossip: Gossip) {
-    follow_and_tell(folder, cluster, gossip, |_| {}).await;
-}
-
-/// Like [`follow`], and passes the newest process of each data folder to `tell`.
-pub(crate) async fn follow_and_tell(
+/// Dropping it leaves the old file or the new one. Tells `local` the newest process of each data
+/// folder.
+pub(crate) async fn follow(
     folder: PathBuf,
     cluster: Arc<Cluster>,
     gossip: Gossip,
-    tell: impl Fn(Sighting),
+    local: LocalInfo,
 ) {
-    let (mut saved, mut seen) = load_all(&folder).await.unwrap_or_default();
-    let mut saved_seen = seen.clone();
+    let (mut saved, mut ages) = load_all(&folder).await.unwrap_or_default();
+    let mut saved_ages = ages.clone();
     let mut saved_at = time::now();
     loop {
         let view = cluster.view();
         let heard = gossip.members();
         for view in heard.iter().filter(|view| !view.is_self && view.health == Health::Up) {
-            note_seen(&mut seen, &saved, &view.info);
+            note_seen(&mut ages.seen, &saved, &view.info);
         }
-        seen.values().copied().for_each(&tell);
+        for seen in ages.seen.values() {
+            local.remember(*seen);
+        }
+        if !mutant("logs-of-peers-are-not-saved") {
+            ages.logs = local.notices().of_peers();
+        }
         let owners: Vec<&str> = view.owners().into_iter().map(|node| view.name(node)).collect();
         let known = heard.iter().filter(|view| view.health != Health::Unknown);
         let mut members = members_to_save(&owners, known.map(|view| &view.info).collect(), &saved);
@@ -159,13 +183,16 @@ pub(crate) async fn follow_and_tell(
         let listed: BTreeSet<String> = members.keys().map(|name| (*name).to_owned()).collect();
         let members: Vec<MemberInfo> = members.into_values().cloned().collect();
         let mut every = SAVE_GENERATIONS_EVERY;
+        let has_generations = ages.seen != saved_ages.seen;
         if !view.ring().record().is_closed() && !mutant("hand-over-is-remembered-late") {
             every = every.min(SAVE_HAND_OVERS_EVERY * members.len().max(1) as u32);
         }
-        let is_due = seen != saved_seen && time::now().since(saved_at) >= every;
+        let unsaved_for = time::now().since(saved_at);
+        let is_due = has_generations && unsaved_for >= every
+            || ages.logs != saved_ages.logs && unsaved_for >= SAVE_GENERATIONS_EVERY;
         if is_due || members.iter().map(place).ne(saved.iter().map(place)) {
-            match save_all(&folder, &members, &seen).await {
-                Ok(()) => (saved, saved_seen, saved_at) = (members, seen.clone(), time::now()),
+            match save_all(&folder, &members, &ages).await {
+                Ok(()) => (saved, saved_ages, saved_at) = (members, ages.clone(), time::now()),
                 Err(error) => {
                     tracing::warn!(%error, "cannot save the addresses of members: trying again");
                     every = SAVE_EVERY;
@@ -250,7 +277,7 @@ fn place(member: &MemberInfo) -> (&str, NodeId, SocketAddr, &str, &str, FormatLe
     (&member.name, member.node, member.gossip, &member.rpc, &member.http, level)
 }
 
-fn write(members: &[MemberInfo], seen: &Seen) -> Value {
+fn write(members: &[MemberInfo], ages: &Ages) -> Value {
     let one = |member: &MemberInfo| {
         json!({
             "name": &*member.name,
@@ -266,21 +293,33 @@ fn write(members: &[MemberInfo], seen: &Seen) -> Value {
         })
     };
     let folder = |Sighting { node, generation, process }: &Sighting| json!({"id": node.0.to_string(), "generation": generation, "process": process.to_string()});
+    let log = |(node, reached): (&NodeId, &Reached)| {
+        let process = reached.process.to_string();
+        json!({"id": node.0.to_string(), "process": process, "batch": reached.batch})
+    };
     json!({
         "version": VERSION,
         "members": members.iter().map(one).collect::<Vec<_>>(),
-        "seen": seen.values().map(folder).collect::<Vec<_>>(),
+        "seen": ages.seen.values().map(folder).collect::<Vec<_>>(),
+        "logs": ages.logs.iter().map(log).collect::<Vec<_>>(),
     })
 }
 
-/// Reads the generations. Files of earlier releases have none.
-fn read_seen(value: &Value) -> Option<Seen> {
+/// Reads the generations and the logs. Files of earlier releases lack them.
+fn read_ages(value: &Value) -> Option<Ages> {
     let one = |seen: &Value| {
         let node = NodeId(seen["id"].as_str()?.parse().ok()?);
         let process = seen["process"].as_str()?.parse().ok()?;
         Some((node, Sighting { node, generation: seen["generation"].as_u64()?, process }))
     };
-    value["seen"].as_array().into_iter().flatten().map(one).collect()
+    let log = |log: &Value| {
+        let node = NodeId(log["id"].as_str()?.parse().ok()?);
+        let process = log["process"].as_str()?.parse().ok()?;
+        Some((node, Reached { process, batch: log["batch"].as_u64()? }))
+    };
+    let seen = value["seen"].as_array().into_iter().flatten().map(one).collect::<Option<_>>()?;
+    let logs = value["logs"].as_array().into_iter().flatten().map(log).collect::<Option<_>>()?;
+    Some(Ages { seen, logs })
 }
 
 fn read(value: &Value) -> Option<Vec<MemberInfo>> {
@@ -337,7 +376,9 @@ mod tests {
         assert_eq!(seen[&first.node], Sighting { node: first.node, generation: 3, process: 7 });
         note_seen(&mut seen, &before, &MemberInfo { node: NodeId(1), ..first.clone() });
         assert!(seen[&first.node].generation > first.generation + LEAP);
-        assert_eq!(read_seen(&write(&before, &seen)), Some(seen));
+        let logs = [(first.node, Reached { process: u64::MAX, batch: 9 })].into();
+        let ages = Ages { seen, logs };
+        assert_eq!(read_ages(&write(&before, &ages)), Some(ages));
     }
 
     #[test]

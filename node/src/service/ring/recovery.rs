@@ -7,6 +7,7 @@
 //! | the marker of a snapshot | the engine, when it opens |
 //! | no ring file | [`founding`](super::founding) |
 //! | a later generation | gossip before the node serves; afterwards a handshake, or a rival |
+//! | a log that had come further | a peer's [notice](crate::rpc::notice), at the start or later |
 //! | a replica that has moved | [`ring`](super), with each ring |
 //!
 //! The node runs the steps before it serves, and then whenever there is new evidence. After them,
@@ -17,11 +18,15 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+
 use super::RingKeeper;
 use crate::domain::event;
 use crate::domain::recovery::{DirectoryState, Evidence, Findings, STEPS, Step};
 use crate::rpc::identity::LocalInfo;
+use crate::rpc::message::{Ping, RequestHead};
 use crate::runtime::{mutant, time};
+use crate::service::cluster::calls;
 use crate::service::gossip::Gossip;
 use crate::storage::Engine;
 
@@ -29,6 +34,9 @@ use crate::storage::Engine;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The first and the longest pause between two looks whether the recovery is over.
 const LOOK_EVERY: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
+
+/// The longest time for which a start waits for the word of other storage nodes.
+const WITNESSES_WITHIN: Duration = Duration::from_secs(1);
 
 /// The parts of a node that a recovery concerns.
 pub(crate) struct Recovery {
@@ -92,9 +100,35 @@ impl Recovery {
                     .note();
                 gossip.raise_generation(generation);
                 local.heed_warnings_above(findings.generation);
+                local.notices().acknowledge_age();
             }
         }
         Ok(())
+    }
+
+    /// Lets each storage node that can be reached say whether this directory's log had come
+    /// further. A node that is away says so when it is back.
+    pub(crate) async fn ask_witnesses(&self) {
+        let Stage::Serving(keeper, local) = &self.stage else { return };
+        // No peer knows a directory that this process has made.
+        if local.sighting().generation == 1 || mutant("start-asks-no-witness") {
+            return;
+        }
+        let view = keeper.view();
+        let head = RequestHead { request_id: 0, deadline: time::now() + WITNESSES_WITHIN };
+        let mut pings = Vec::new();
+        for node in view.owners() {
+            if let Some(peer) = view.peer(node)
+                && !view.is_down(node)
+            {
+                pings.push(calls::call(peer, head, &Ping));
+            }
+        }
+        // A peer's notice comes before its pong.
+        calls::all(pings).await;
+        if let Some(generation) = local.outdated().now_or_never() {
+            self.engine.note_evidence(Evidence::Generation(generation));
+        }
     }
 
     /// Collects evidence, acts on it, and ends each recovery. Never returns.

@@ -51,6 +51,10 @@ pub(super) struct Commits {
     pending: Mutex<Pending>,
     /// Number of the last durable batch.
     durable: AtomicU64,
+    /// Number of the last batch that the log had when it was opened.
+    pub(super) opened_at: u64,
+    /// Number of the last durable batch with records that this process has written; 0: none.
+    pub(super) reached: Arc<AtomicU64>,
     /// Number of writes to the log that failed.
     failures: AtomicU64,
     /// True once the log writer has ended: nothing more becomes durable.
@@ -75,6 +79,8 @@ impl Commits {
             options,
             pending: Mutex::new(Pending::new(options, durable, segments)),
             durable: AtomicU64::new(durable),
+            opened_at: durable,
+            reached: Arc::default(),
             failures: AtomicU64::new(0),
             writer_ended: AtomicBool::new(false),
             waiters: Default::default(),
@@ -308,6 +314,10 @@ impl Commits {
     /// Notes that `batch` is durable, and wakes the callers that wait for it.
     fn batch_durable(&self, batch: Batch, written: &Written) {
         let number = batch.number;
+        // A replay uses the numbers of empty batches again.
+        if batch.records > 0 {
+            self.reached.store(number, Ordering::Release);
+        }
         let caught_up = self.lock().batch_durable(batch, written);
         if caught_up {
             self.room.notify_waiters();

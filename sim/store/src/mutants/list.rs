@@ -327,6 +327,9 @@ const MEMBERSHIP: &[Bug] = &[
     ("processes-share-an-incarnation", "a new process keeps the incarnation of an earlier one"),
     ("forgotten-proxy-stays-out", "a proxy that was forgotten is never a member again"),
     ("generations-are-not-saved", "a restart forgets how new the folders of others are"),
+    ("logs-of-peers-are-not-saved", "a crash forgets how far the logs of others had come"),
+    ("short-log-is-no-evidence", "a disk image of a running node passes for a crash"),
+    ("start-asks-no-witness", "a disk image serves before its peers can say that it is old"),
     ("unheard-members-are-not-saved", "a restart forgets the spare nodes that are down"),
     ("older-folder-is-trusted", "a node that starts on an older copy of its folder trusts it"),
 ];

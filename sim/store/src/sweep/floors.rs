@@ -21,9 +21,10 @@ const CASES_PERCENT: f64 = 80.0;
 const LATE_PERCENT: u64 = 2;
 
 /// The checks that 200 seeds need not come to. Each other one must check a case.
-const RARE: [&str; 11] = [
+const RARE: [&str; 12] = [
     "claimed-loss",
     "future-timestamp",
+    "image-recognized",
     "may-stop",
     "may-stop-backlog",
     "may-stop-full-disk",

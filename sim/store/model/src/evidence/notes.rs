@@ -44,6 +44,10 @@ pub enum Noted {
     HintExpired(u64),
     /// It found its directory old, and quarantined the hints of its earlier processes.
     HintsRetired,
+    /// It has evidence that its directory is old. None of its data counts from now on.
+    FoundOld,
+    /// It has let its peers say whether its directory is old, and begins to answer for keys.
+    WitnessesAsked,
     /// It pinged a member that is silent.
     Probed(NodeNo),
     /// It asked a helper to ping a member.

@@ -26,6 +26,7 @@ pub(super) mod neighbor;
 pub(super) mod policies;
 pub(super) mod ring;
 pub(super) mod ring_change;
+pub(super) mod young_image;
 
 use std::collections::BTreeMap;
 

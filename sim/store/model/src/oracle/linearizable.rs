@@ -15,7 +15,8 @@
 //! recovered or not.
 //!
 //! Exemption `silent-loss`: One of the key's replicas has lost data and cannot know. That includes
-//! a disk image that serves while faults hide each node that saw a later process of it.
+//! a disk image that serves while faults hide each node that saw a later process or a longer log
+//! of it.
 //!
 //! Exemption `too-many-orders`: The search for an order reached its bound. This is a limit of the
 //! oracle.
@@ -29,6 +30,7 @@ use std::collections::BTreeSet;
 
 use starling_harness::{Call, Check as _, Model, Outcome, linearizable};
 
+use super::agreement::young_image::witnessed_start;
 use super::knowledge::old_image::is_unrecognized;
 use super::story::seconds;
 use super::{Check, Invariant, Ledger, Violation};
@@ -212,6 +214,7 @@ pub(super) fn losses(evidence: &Evidence, key: usize) -> Vec<Loss> {
             let until_ns = may_end.then(|| recovered_ns(evidence, node, at_ns)).flatten();
             let until_ns = until_ns.unwrap_or(u64::MAX);
             let is_silent = what == Effect::SilentLoss
+                && witnessed_start(evidence, node, d).is_none()
                 || what == Effect::RolledBack && is_unrecognized(evidence, node, d);
             matches!(what, Effect::Damaged | Effect::RolledBack | Effect::SilentLoss)
                 .then_some(Loss { at_ns, until_ns, node, is_silent })

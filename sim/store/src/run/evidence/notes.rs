@@ -135,6 +135,8 @@ impl Reader {
             node::RecoveryStep { step } if STEPS.get(step as usize) == Some(&Step::RetireHints) => {
                 Noted::HintsRetired
             },
+            node::DirectoryFoundOld => Noted::FoundOld,
+            node::WitnessesAsked => Noted::WitnessesAsked,
             node::HintsOpened => Noted::HintsOpened,
             node::HintSent { owner } => {
                 Noted::RemoteHintSent { key: remote(owner)?, owner: owner.0 }

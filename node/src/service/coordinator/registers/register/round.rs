@@ -149,6 +149,9 @@ impl Coordinator {
                     }
                     let is_accept =
                         offer.is_some_and(|offer| offer.register().accepted != Proposal::default());
+                    if is_accept {
+                        tell_of_own_vote(view, partition, tally.voted());
+                    }
                     if is_accept && lacks_live_vote(view, partition, tally.voted()) {
                         self.finish_accepts(head, began, waiting.count().map(drop));
                     }
@@ -263,6 +266,22 @@ fn lacks_live_vote(view: &View, partition: PartitionId, voted: Slots) -> bool {
     let has_voted =
         |home: &Home| view.ring().slot(home.replica).is_some_and(|slot| voted.contains(slot));
     view.homes(partition).iter().any(|home| !has_voted(home) && view.is_live(home.node))
+}
+
+/// If this node's own vote has counted, tells the other voters that its log has that vote. The
+/// requests left before it was synced, so they could not yet expose a disk image without it.
+fn tell_of_own_vote(view: &View, partition: PartitionId, voted: Slots) {
+    let homes = view.homes(partition);
+    let has_voted =
+        |home: &Home| view.ring().slot(home.replica).is_some_and(|slot| voted.contains(slot));
+    if !homes.of_node(view.me()).is_some_and(|own| has_voted(&own)) {
+        return;
+    }
+    for home in homes.iter().filter(|home| has_voted(home)) {
+        if let Some(peer) = view.peer(home.node) {
+            peer.send_notice();
+        }
+    }
 }
 
 /// Tells the simulator that a round has decided for `offer`, or found `state`.

@@ -26,7 +26,7 @@ pub(super) mod placement;
 
 use std::collections::BTreeMap;
 
-use super::agreement::{first_ring, ring};
+use super::agreement::{first_ring, ring, young_image};
 use super::availability::fallbacks;
 use super::durability::{log, promises};
 use super::eventual_consistency::{
@@ -93,6 +93,7 @@ pub(super) fn check(evidence: &Evidence, story: &Story<'_>, found: &mut Ledger) 
     objects::check(evidence, found);
     hints::check(evidence, found);
     ring::check(evidence, found);
+    young_image::check(evidence, found);
     members::check(evidence, found);
     registers::check(evidence, found);
     responses::check_offers(evidence, found);

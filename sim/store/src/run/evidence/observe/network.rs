@@ -29,6 +29,8 @@ pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {
     let layout = layout(plan, &observed.history);
     let network = &mut observed.network;
     let mut starting = BTreeMap::new();
+    // The starts that have reserved their epochs, and when.
+    let mut reserved = BTreeMap::new();
     let mut lost_gossip = Vec::new();
     for event in trace.events() {
         let Some(at) = machine(plan, event.process.machine.number()) else { continue };
@@ -78,12 +80,20 @@ pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {
             },
             world::ProcessStart => {
                 let Machine::Node(node) = at else { continue };
+                if let Some((from_ns, to_ns)) = reserved.remove(&node) {
+                    network.add(Incident::Starting(node), from_ns, to_ns);
+                }
                 starting.entry(node).or_insert(at_ns);
             },
-            // This is the last step of a start.
+            // This is the last step of a start of the last release.
             node::EpochsReserved => {
                 let Machine::Node(node) = at else { continue };
                 let Some(from_ns) = starting.remove(&node) else { continue };
+                reserved.insert(node, (from_ns, at_ns));
+            },
+            node::WitnessesAsked => {
+                let Machine::Node(node) = at else { continue };
+                let Some((from_ns, _)) = reserved.remove(&node) else { continue };
                 network.add(Incident::Starting(node), from_ns, at_ns);
             },
             _ => {
@@ -95,6 +105,9 @@ pub(super) fn read(plan: &ClusterPlan, trace: &Trace, observed: &mut Evidence) {
         });
     }
     let end_ns = trace.events().last().map_or(0, |event| event.at_ns);
+    for (node, (from_ns, to_ns)) in reserved {
+        network.add(Incident::Starting(node), from_ns, to_ns);
+    }
     for (node, from_ns) in starting {
         network.add(Incident::Starting(node), from_ns, end_ns);
     }
