@@ -72,7 +72,10 @@ impl Early {
         let Faults { state, cluster, .. } = &*injection.faults;
         let start = async {
             let (mut late, mut known) = (start.await, 0);
-            while !late.is_empty() && lock(state).begun.len() > known {
+            // A fault may kill a node that was found ready, while others are still awaited.
+            let is_down = |node| !starling_world::machine::is_running(cluster.node_machine(node));
+            let is_any_down = || cluster.stage().node_numbers().into_iter().any(is_down);
+            while lock(state).begun.len() > known && (!late.is_empty() || is_any_down()) {
                 let begun = lock(state).begun.clone();
                 known = begun.len();
                 starling_world::system::count("ready_wait_renewed");
