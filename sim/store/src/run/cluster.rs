@@ -44,6 +44,9 @@ const RING_OPERATORS: u8 = 3;
 /// The network of the machines that extras add.
 const EXTRAS: u8 = 4;
 
+/// The hints of one holder for one owner, and the tokens of their keys.
+pub(super) type Hinted = (HintsLeft, Vec<u64>);
+
 /// The machines of a run.
 pub(super) struct Cluster {
     machines: Arc<run::Cluster>,
@@ -215,10 +218,17 @@ impl Cluster {
 
     /// The hints that `node` holds.
     pub(super) async fn hints_left(&self, node: NodeNo) -> Result<Vec<HintsLeft>, String> {
-        let left = self.ask(node, Question::HintsLeft).await?;
-        let holder = node;
-        let row = |(owner, count)| HintsLeft { holder, owner, count };
-        Ok(left.into_iter().map(row).collect())
+        let left = self.hinted_keys(node).await?;
+        Ok(left.into_iter().map(|(row, _)| row).collect())
+    }
+
+    /// The same, each row with its keys.
+    pub(super) async fn hinted_keys(&self, node: NodeNo) -> Result<Vec<Hinted>, String> {
+        let mut rows = Vec::new();
+        for (owner, keys) in self.ask(node, Question::HintsLeft).await? {
+            rows.push((HintsLeft { holder: node, owner, count: keys.len() as u64 }, keys));
+        }
+        Ok(rows)
     }
 
     pub(super) async fn ask<T>(

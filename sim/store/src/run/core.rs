@@ -201,7 +201,7 @@ async fn catch_up(
         false => Some("no-anti-entropy"),
     };
     future::join(
-        wait(Goal::NoHints, hints_ns, None),
+        wait(Goal::NoHints(None), hints_ns, None),
         wait(equal, budget::repair_ns(plan), obstacle),
     )
     .await

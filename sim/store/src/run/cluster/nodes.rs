@@ -86,7 +86,7 @@ pub enum Question {
     /// What does it list of the cluster? Only for nodes that gossip.
     View(oneshot::Sender<View>),
     /// For which owners does it hold hints, and how many? Only for nodes that keep any.
-    HintsLeft(oneshot::Sender<Vec<(NodeNo, u64)>>),
+    HintsLeft(oneshot::Sender<Vec<(NodeNo, Vec<u64>)>>),
     /// What is its ring, if the number is higher than `known`? Only for nodes whose ring changes.
     Ring {
         /// The number of a ring that the harness knows.

@@ -201,9 +201,9 @@ async fn plant(node: &Node, key: &Key, owner: Option<NodeNo>) {
     }
 }
 
-/// The number of hints for each owner. It reads the hints themselves, since the engine's counts
-/// are also what the node delivers by.
-fn hints_left(node: &Node) -> Vec<(NodeNo, u64)> {
+/// The tokens of the hinted keys for each owner. It reads the hints themselves, since the engine's
+/// counts are also what the node delivers by.
+fn hints_left(node: &Node) -> Vec<(NodeNo, Vec<u64>)> {
     let (engine, view) = (node.storage(), node.view());
     let mut names: BTreeSet<String> =
         engine.hint_owners().iter().map(|row| row.owner.to_string()).collect();
@@ -212,12 +212,12 @@ fn hints_left(node: &Node) -> Vec<(NodeNo, u64)> {
     }
     let mut rows = Vec::new();
     for name in names {
-        let (mut count, mut page) = (0, engine.hints_of(&name, None, usize::MAX));
+        let (mut keys, mut page) = (Vec::new(), engine.hints_of(&name, None, usize::MAX));
         while let Some(last) = page.last() {
-            count += page.len() as u64;
+            keys.extend(page.iter().map(|hint| hint.key.token().0));
             page = engine.hints_of(&name, Some(&last.key), usize::MAX);
         }
-        rows.extend((count > 0).then(|| (owner(node, &name), count)));
+        rows.extend((!keys.is_empty()).then(|| (owner(node, &name), keys)));
     }
     rows
 }

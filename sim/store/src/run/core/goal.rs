@@ -1,6 +1,8 @@
 //! States that nodes must reach by themselves. The harness looks into them, and sends no request.
 
-use super::super::cluster::Cluster;
+use std::collections::BTreeSet;
+
+use super::super::cluster::{Cluster, Hinted};
 
 use super::{are_near, begin, goes_on};
 use crate::evidence::core::{Awaited, Missed, Missing, Wait};
@@ -8,12 +10,21 @@ use crate::evidence::{Concern, Health, HintsLeft};
 use crate::machine::NodeNo;
 use crate::run::evidence::exits::Process;
 
+/// One hint.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Hint {
+    holder: NodeNo,
+    owner: NodeNo,
+    token: u64,
+}
+
 /// A state of some nodes.
 pub(super) enum Goal {
     /// Each sees all others as up.
     AllUp,
-    /// None has a hint for another one.
-    NoHints,
+    /// Each hint for another one has gone that the first look found. A later one has not had its
+    /// time: a node outside may still spread an old hint.
+    NoHints(Option<BTreeSet<Hint>>),
     /// The owner of the write at this place has it, or may have given its replica away.
     Arrived(usize, Missed),
     /// Each of these keys has been equal on these replicas.
@@ -24,7 +35,7 @@ impl Goal {
     pub(super) const fn awaited(&self) -> Awaited {
         match self {
             Self::AllUp => Awaited::Reunion,
-            Self::NoHints => Awaited::Hints,
+            Self::NoHints(_) => Awaited::Hints,
             Self::Arrived(at, _) => Awaited::Handoff(*at),
             Self::Equal(_) => Awaited::Repair,
         }
@@ -62,10 +73,19 @@ impl Goal {
                     }
                 }
             }
-            Self::NoHints => {
-                if let Some(HintsLeft { holder, owner, count }) =
-                    hints(cluster, nodes).await?.first()
-                {
+            Self::NoHints(awaited) => {
+                let mut left = BTreeSet::new();
+                for (HintsLeft { holder, owner, .. }, tokens) in hints(cluster, nodes).await? {
+                    left.extend(tokens.into_iter().map(|token| Hint { holder, owner, token }));
+                }
+                if let Some(awaited) = awaited {
+                    left.retain(|hint| awaited.contains(hint));
+                }
+                let left = awaited.insert(left);
+                if let Some(Hint { holder, owner, .. }) = left.first() {
+                    let is_same_pair =
+                        |hint: &&Hint| hint.holder == *holder && hint.owner == *owner;
+                    let count = left.iter().filter(is_same_pair).count();
                     let text = format!("{holder} has {count} hints for {owner}, which is up");
                     let concern = Concern::Hints { holder: Some(*holder), owner: *owner };
                     return Err(Missing { text, key: None, concern });
@@ -119,18 +139,19 @@ pub(super) fn are_beliefs_right(cluster: &Cluster, core: &[NodeNo]) -> bool {
 /// The time in which `nodes` must deliver the hints that they have for each other.
 pub(super) async fn hints_ns(cluster: &Cluster, nodes: &[NodeNo]) -> u64 {
     let hints = hints(cluster, nodes).await.unwrap_or_default();
+    let rows: Vec<HintsLeft> = hints.into_iter().map(|(row, _)| row).collect();
     let of_holder =
-        |node: &NodeNo| hints.iter().filter(|row| row.holder == *node).map(|row| row.count).sum();
+        |node: &NodeNo| rows.iter().filter(|row| row.holder == *node).map(|row| row.count).sum();
     crate::run::budget::hints_ns(&cluster.plan, nodes.iter().map(of_holder).max().unwrap_or(0))
 }
 
 /// The hints that `nodes` have for each other. Those for a remote datacenter are for all its nodes.
-pub(super) async fn hints(cluster: &Cluster, nodes: &[NodeNo]) -> Result<Vec<HintsLeft>, String> {
+pub(super) async fn hints(cluster: &Cluster, nodes: &[NodeNo]) -> Result<Vec<Hinted>, String> {
     let mut left = Vec::new();
     for node in nodes {
-        left.extend(cluster.hints_left(*node).await?);
+        left.extend(cluster.hinted_keys(*node).await?);
     }
-    left.retain(|row| {
+    left.retain(|(row, _)| {
         let is_needed = |node: &NodeNo| match are_near(cluster, row.holder, row.owner) {
             true => *node == row.owner,
             false => are_near(cluster, *node, row.owner),
