@@ -173,6 +173,8 @@ pub struct Machine {
     /// This process was paused lately: until then, it starts no probe, takes no suspicion and
     /// declares no member down.
     recovering_until: Instant,
+    /// When it noticed its last pause. What others told before says nothing about now.
+    resumed_at: Instant,
     /// Number of own pauses lately. Each gives probed members one more interval to answer.
     recent_pauses: u32,
     /// Rounds so far. Pings raise the heartbeat too, so that would skip some numbers.
@@ -227,6 +229,7 @@ impl Machine {
             check_due: now,
             learning_until: now,
             recovering_until: now,
+            resumed_at: now,
             recent_pauses: 0,
             rounds: 0,
             unheard: BTreeMap::new(),
@@ -512,6 +515,7 @@ impl Machine {
     pub fn notice_suspend(&mut self, now: Instant) {
         self.counters.pauses += 1;
         self.round_due = self.round_due.min(now);
+        self.resumed_at = now;
         self.recovering_until = self.recovering_until.max(now + self.options.interval / 10);
     }
 
@@ -537,6 +541,7 @@ impl Machine {
             self.recent_pauses = (self.recent_pauses + 1).min(most);
         }
         self.round_due = now;
+        self.resumed_at = now;
         self.recovering_until = now + self.options.interval * (1 + self.recent_pauses);
         for entry in self.members.values_mut() {
             entry.arrivals.excuse(late);

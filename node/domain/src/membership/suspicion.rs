@@ -8,7 +8,8 @@
 //!   news;
 //! - it is recent: the reporter repeats it with each heartbeat, and it ends [`REPORT_BEATS`]
 //!   heartbeats or intervals after the last time. It carries the reporter's heartbeat, so passing
-//!   it on does not renew it.
+//!   it on does not renew it;
+//! - it came after the last pause of this process. The clock may not have counted that pause.
 //!
 //! A member is down when two live members suspect it at once, one of them in its datacenter. It
 //! stays down until its version rises, also when the reports have ended.
@@ -174,6 +175,7 @@ impl Machine {
             reporter_is_up
                 && self.is_recent(*reporter, report.heartbeat)
                 && report.version >= entry.record.version
+                && (report.received >= self.resumed_at || mutant("report-outlasts-a-suspend"))
                 && now.since(report.received) <= self.options.interval * REPORT_BEATS
         };
         entry.reports.iter().filter(counts).map(|(&reporter, _)| reporter).collect()

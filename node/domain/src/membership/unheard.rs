@@ -80,6 +80,7 @@ impl Machine {
         let had_time = |(_, other): &(u64, &Entry)| {
             // A member that has the record lists it again and again.
             let since = other.health_since.max(entry.listed_at.unwrap_or_default());
+            let since = since.max(self.resumed_at);
             other.health == Health::Up
                 && other.arrivals.last.since(since)
                     >= self.options.interval * RECORD_INTERVALS * other.arrivals.factor

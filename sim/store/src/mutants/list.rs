@@ -323,6 +323,7 @@ const MEMBERSHIP: &[Bug] = &[
     ("spare-nodes-are-saved-late", "after short lives, spare nodes know only their dead seed"),
     ("remote-suspect-waits-for-chance", "a node does not ask the datacenter of a suspect"),
     ("remote-reports-hide-a-witness", "a node that never knew a dead proxy does not count"),
+    ("report-outlasts-a-suspend", "a suspicion from before a suspend still counts"),
     ("outages-delay-remote-detection", "a few long gaps raise the time that a remote node gets"),
     ("processes-share-an-incarnation", "a new process keeps the incarnation of an earlier one"),
     ("forgotten-proxy-stays-out", "a proxy that was forgotten is never a member again"),
