@@ -313,7 +313,11 @@ impl Node {
         let recovery = Recovery::new(&engine, &gossip, serving);
         recovery.ask_witnesses().await;
         event::WitnessesAsked.note();
+        if engine.directory().findings().is_some() {
+            background.anti_entropy.await_verification();
+        }
         service.open();
+        background.ring.let_admission_come().await;
         let recovery = recovery.follow();
         let cluster_id = id_keeper.follow(gossip.clone(), cluster.clone());
         let notices = local.notices().clone();

@@ -27,6 +27,8 @@ bodies! {
         pub partitions: Vec<Partition>,
         /// The partitions that were rebuilt while another replica was away.
         pub incomplete: Vec<u32>,
+        /// The nodes that are away while this node's directory waits for its admission.
+        pub awaited: Vec<String>,
     }
 
     /// The state of one home partition.

@@ -16,6 +16,9 @@ pub struct Asked {
     pub remove: Vec<String>,
     /// Nodes that are gone with too many others for a majority, or with the only copies of keys.
     pub lost: Vec<String>,
+    /// Nodes that are missing while others wait to be admitted. They stay members.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub without: Vec<String>,
     /// Nodes that others replace, each with the new one.
     pub replace: BTreeMap<String, String>,
     /// New vnodes of nodes.

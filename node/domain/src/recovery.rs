@@ -15,9 +15,12 @@
 //! [`ReplicaState::may`] says what a replica may do in each state. The
 //! [hand-over model](crate::ring::handover) runs these rules with a crash at any step.
 
+use crate::causality::NodeId;
 use crate::codec::{DecodeError, Decoder, Encode};
+use crate::ring::admission::Admission;
 use crate::ring::handover::{Holding, Role};
 use crate::ring::{NodeIndex, PartitionId, Ring};
+use starling_runtime::mutant;
 
 /// A reason to believe that the directory is old.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,7 +31,8 @@ pub enum Evidence {
     /// Gossip, a handshake or a rival shows that another process had this generation of it. Or a
     /// peer knows that the log had come further before this generation began.
     Generation(u64),
-    /// A ring has moved a replica that the directory claims.
+    /// A ring has moved a replica that the directory serves. The cluster may have forgotten a ring
+    /// as well as the directory, so this says nothing about its hints.
     MovedReplica,
     /// It has no ring file, so it cannot know which replicas it has handed over.
     NoRing,
@@ -64,7 +68,7 @@ pub enum Step {
     Distrust,
     /// Moves old hints to the quarantine: their keys may have been deleted since.
     RetireHints,
-    /// [Reviews](ReplicaState::reviewed) each replica against the ring.
+    /// Withdraws the [admission](crate::ring::admission), and [reviews](reviewed) each replica.
     Review,
     /// Takes a new id or a higher generation. This is last, since it hides the age from others.
     Supersede,
@@ -84,8 +88,9 @@ impl DirectoryState {
             // Its data is as good as before, or is unverified from birth.
             (Evidence::NoRing, Self::Current | Self::Recovering) => Self::Recovering,
             (Evidence::NoRing, Self::Old(_)) => self,
-            // That is no news about its hints.
-            (Evidence::MovedReplica, Self::Old(_) | Self::Recovering) => Self::Old(known),
+            (Evidence::MovedReplica, _) if !mutant("forgotten-change-retires-hints") => {
+                Self::Old(known)
+            }
             (Evidence::MovedReplica | Evidence::Snapshot, _) => {
                 Self::Old(Findings { hints_through_ms, ..known })
             }
@@ -107,6 +112,16 @@ impl DirectoryState {
     #[must_use]
     pub fn after_steps(self, done: Findings) -> Self {
         if self == Self::Old(done) { Self::Recovering } else { self }
+    }
+
+    /// The id under which a directory takes replicas over. An old one may have forgotten that it
+    /// took one, so givers must see it as another disk. Each recovery draws a new `salt` for that.
+    pub fn id_for_givers(self, id: NodeId, salt: u64) -> NodeId {
+        if mutant("old-directory-denies-a-take-over") {
+            return id;
+        }
+        // The new salt comes only with the steps.
+        if self.findings().is_some() { NodeId(!id.0) } else { NodeId(id.0 ^ salt) }
     }
 
     /// The state once every replica [is settled](ReplicaState::is_settled).
@@ -174,11 +189,18 @@ pub enum Placement {
 }
 
 impl Placement {
-    /// Where `ring` has the replica that `me` serves of `partition`. One that is not served, or
+    /// Where `ring` has the replica that `me` claims of `partition`. One that is not claimed, or
     /// that the ring has retired, is nobody else's.
     pub fn of(ring: &Ring, me: Option<NodeIndex>, partition: u32, holding: Holding) -> Self {
-        let candidates = holding.served().map(|id| ring.candidates(PartitionId(partition), id));
+        let candidates = holding.claimed().map(|id| ring.candidates(PartitionId(partition), id));
         Self::among(&candidates.unwrap_or_default(), me)
+    }
+
+    /// True if a directory that has this `holding` must be old. `has_lost_a_vote`: an earlier
+    /// directory has voted for the ring, so what moves in it may have moved already.
+    pub fn is_evidence(self, holding: Holding, has_lost_a_vote: bool) -> bool {
+        let has_moved = self == Self::Elsewhere || self == Self::Moving && has_lost_a_vote;
+        has_moved && holding.served().is_some()
     }
 
     /// The placement of a replica that the `candidates` may hold.
@@ -190,6 +212,24 @@ impl Placement {
             (false, _) => Self::Elsewhere,
         }
     }
+}
+
+/// What a node holds once it has compared its claim with the ring.
+pub fn reviewed(
+    mut holding: Holding,
+    placement: Placement,
+    directory: DirectoryState,
+    admission: Admission,
+) -> Holding {
+    // A crash may have come between the steps of a recovery and the review at the next start.
+    let is_withdrawn = directory.findings().is_some()
+        || directory == DirectoryState::Recovering && admission == Admission::AwaitedWithOldId;
+    if placement == Placement::Elsewhere && holding.claimed().is_some() {
+        holding.void();
+    } else if is_withdrawn {
+        holding.suspend();
+    }
+    holding
 }
 
 /// All that decides what one replica of this node may do.
@@ -222,21 +262,10 @@ impl ReplicaState {
             Duty::Vote => is_here && self.is_intact() && self.has_votes,
             Duty::HandOver => is_here && self.is_intact(),
             // A copy that was handed over is verified. No node has confirmed that it has any other.
-            Duty::Discard => role == Role::Released && self.is_trusted(),
-        }
-    }
-
-    /// What the node holds once it has compared its claim with the ring. In an old directory, a
-    /// moving replica waits until the other candidates say that they do not hold it.
-    pub fn reviewed(self, placement: Placement) -> Holding {
-        let role = match (self.holding.role, placement) {
-            (Role::Serving { .. }, Placement::Elsewhere) => Role::Released,
-            (Role::Serving { from: None }, Placement::Moving) if !self.is_trusted() => {
-                Role::Recovering
+            Duty::Discard => {
+                role == Role::Released && (self.is_trusted() || mutant("old-copy-is-discarded"))
             }
-            (role, _) => role,
-        };
-        Holding { role, ..self.holding }
+        }
     }
 
     /// True if nothing about this replica depends on the age of the directory any more.
@@ -278,7 +307,7 @@ mod tests {
     fn evidence_adds_up_and_keeps_younger_hints() {
         for (before, evidence, after) in [
             (Current, Evidence::Snapshot, old(50, 0)),
-            (Current, Evidence::MovedReplica, old(50, 0)),
+            (Current, Evidence::MovedReplica, old(0, 0)),
             (Current, Evidence::NoRing, Recovering),
             (Recovering, Evidence::MovedReplica, old(0, 0)),
             (Recovering, Evidence::Generation(7), old(50, 7)),

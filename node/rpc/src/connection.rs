@@ -19,7 +19,7 @@ use super::identity::{PeerInfo, Sighting};
 use super::introduction::{self, HANDSHAKE_BYTES_MAX, HandshakeError, HandshakeRefusal};
 use super::lock;
 use super::message::{self, Reply, Request};
-use super::notice::{self, Notifier};
+use super::notice::Notifier;
 use super::outbox::{self, Outbox};
 use super::reconnect::PING;
 use super::server::{Handled, Inner, count};
@@ -211,8 +211,7 @@ impl Connection {
             match frame.kind {
                 Kind::Request => {}
                 Kind::Notice => {
-                    let is_old = notice::take(&self.server.local, &self.peer, frame.payload)?;
-                    lock(&self.outgoing).notifier.set_peer_old(is_old);
+                    self.take_notice(frame.payload)?;
                     continue;
                 }
                 kind @ (Kind::Hello
@@ -225,6 +224,15 @@ impl Connection {
                 self.wait_for_room().await;
                 now = time::now();
             }
+        }
+        Ok(())
+    }
+
+    fn take_notice(&self, payload: &[u8]) -> Result<(), DecodeError> {
+        let local = &self.server.local;
+        let ring = lock(&self.outgoing).notifier.take(local, &self.peer, payload)?;
+        if let Some(ring) = ring {
+            local.note_ring(&self.peer.name, ring.number, Some(ring.digest));
         }
         Ok(())
     }

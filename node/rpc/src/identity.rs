@@ -27,7 +27,7 @@ use crate::tls::Tls;
 use starling_domain::causality::NodeId;
 use starling_domain::formats::FormatLevel;
 use starling_domain::membership::ClusterId;
-use starling_domain::ring::RingName;
+use starling_domain::ring::RingNumber;
 use starling_runtime::rng;
 
 /// Limit of the names, and of the ids, that are remembered.
@@ -64,8 +64,8 @@ pub trait Directory: Send + Sync {
     /// True if a connection with this process may go on, although only one side has an id.
     fn vouches_for(&self, name: &str, seen: &Sighting) -> bool;
 
-    /// Takes note that the member `name` has `ring`.
-    fn note_ring(&self, name: &str, ring: RingName);
+    /// Takes note that the member `name` has the ring `number`, and its `digest` if that is known.
+    fn note_ring(&self, name: &str, number: RingNumber, digest: Option<u64>);
 }
 
 /// The identity of this process, and the peers that it has met. Clones share the latter.
@@ -230,6 +230,13 @@ impl LocalInfo {
     pub async fn outdated(&self) -> u64 {
         self.warned.notified().await;
         lock(&self.met).warning
+    }
+
+    /// Passes on which ring the member `name` has. The caller holds no lock of a connection.
+    pub(super) fn note_ring(&self, name: &str, number: RingNumber, digest: Option<u64>) {
+        if let Some(directory) = &self.directory {
+            directory.note_ring(name, number, digest);
+        }
     }
 
     /// Takes a peer's word that this process began on an older copy of its directory.

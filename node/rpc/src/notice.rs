@@ -1,7 +1,7 @@
 //! Notices: each side of a connection tells how far its log has come, and which ring it has.
 //!
-//! A notice goes before the first request or reply, and before the next one after each change. Pings
-//! count, so an idle peer is up to date within a second.
+//! A notice goes before the first request or reply, and before the next one after each change.
+//! Pings count, so an idle peer is up to date within a second.
 //!
 //! A disk image of a running node has the generation that its peers know, and looks like a crash.
 //! Only its log is too short:
@@ -70,7 +70,8 @@ struct Own {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Notice {
-    own: Own,
+    /// `None`: as in the last notice on this connection.
+    own: Option<Own>,
     reached: u64,
     /// True if the sender knows that the receiver runs on an older copy of its directory.
     is_receiver_old: bool,
@@ -84,6 +85,8 @@ pub(super) struct Notifier {
     /// The batch and the count of changes in the last notice. `None`: one is due anyway.
     told: Option<(u64, u64)>,
     is_peer_old: bool,
+    /// What the peer has last told of itself.
+    heard: Own,
 }
 
 impl Notices {
@@ -116,22 +119,22 @@ impl Notices {
     }
 
     /// Remembers the log of `peer`. True if it is shorter than it was: then the evidence stays.
-    fn is_older_copy(&self, peer: &PeerInfo, notice: &Notice) -> bool {
+    fn is_older_copy(&self, peer: &PeerInfo, opened_at: Option<u64>, reached: u64) -> bool {
         let node = peer.sighting.node;
         let process = peer.sighting.process;
         let mut peers = lock(&self.peers);
         if let Some(known) = peers.get(&node)
-            && let Some(opened_at) = notice.own.opened_at
+            && let Some(opened_at) = opened_at
             && known.process != process
             && known.batch > opened_at
             && !mutant("short-log-is-no-evidence")
         {
             return true;
         }
-        if notice.reached == 0 {
+        if reached == 0 {
             peers.remove(&node);
         } else {
-            peers.insert(node, Reached { process, batch: notice.reached });
+            peers.insert(node, Reached { process, batch: reached });
         }
         if peers.len() > REMEMBERED_MAX {
             peers.pop_first();
@@ -151,80 +154,93 @@ impl Notifier {
     pub(super) fn append_news(&mut self, local: &LocalInfo, frames: &mut Vec<u8>) {
         let notices = local.notices();
         let reached = notices.reached.load(Ordering::Acquire);
-        let news = Some((reached, notices.changes.load(Ordering::Acquire)));
-        if !self.is_understood || self.told == news {
+        let changes = notices.changes.load(Ordering::Acquire);
+        if !self.is_understood || self.told == Some((reached, changes)) {
             return;
         }
-        self.told = news;
-        let own = *lock(&notices.own);
+        // Most notices tell only of a batch.
+        let is_own_known = self.told.is_some_and(|(_, told)| told == changes);
+        let own = if is_own_known { None } else { Some(*lock(&notices.own)) };
+        self.told = Some((reached, changes));
         let notice = Notice { own, reached, is_receiver_old: self.is_peer_old };
         let encoded =
             frame::encode(Kind::Notice, NOTICE_BYTES_MAX, frames, |out| notice.encode(out));
         assert!(encoded.is_ok(), "a notice has at most {NOTICE_BYTES_MAX} bytes");
     }
 
-    /// Takes the verdict on the peer's last notice. If it is news, the next frame brings it.
-    pub(super) fn set_peer_old(&mut self, is_peer_old: bool) {
+    /// Takes a notice of `peer`. Returns the peer's ring, if that is news.
+    pub(super) fn take(
+        &mut self,
+        local: &LocalInfo,
+        peer: &PeerInfo,
+        payload: &[u8],
+    ) -> Result<Option<RingName>, DecodeError> {
+        let notice = Notice::decode(payload)?;
+        if notice.is_receiver_old {
+            local.take_warning();
+        }
+        let ring_before = self.heard.ring;
+        self.heard = notice.own.unwrap_or(self.heard);
+        let is_peer_old = local.notices().is_older_copy(peer, self.heard.opened_at, notice.reached);
         if self.is_peer_old != is_peer_old {
+            // The next frame brings the verdict.
             self.is_peer_old = is_peer_old;
             self.told = None;
         }
+        Ok(Some(self.heard.ring).filter(|ring| *ring != ring_before))
     }
-}
-
-/// Takes a notice of `peer`. Returns true if the peer runs on an older copy of its directory.
-pub(super) fn take(
-    local: &LocalInfo,
-    peer: &PeerInfo,
-    payload: &[u8],
-) -> Result<bool, DecodeError> {
-    let notice = Notice::decode(payload)?;
-    if notice.is_receiver_old {
-        local.take_warning();
-    }
-    if let Some(directory) = &local.directory {
-        directory.note_ring(&peer.name, notice.own.ring);
-    }
-    Ok(local.notices().is_older_copy(peer, &notice))
 }
 
 impl Notice {
     const RECEIVER_IS_OLD: u8 = 1;
-    const HAS_OPENED_AT: u8 = 2;
+    const HAS_OWN: u8 = 2;
+    const HAS_OPENED_AT: u8 = 4;
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         let mut flags = 0;
         if self.is_receiver_old {
             flags |= Self::RECEIVER_IS_OLD;
         }
-        if self.own.opened_at.is_some() {
+        if self.own.is_some() {
+            flags |= Self::HAS_OWN;
+        }
+        if self.own.is_some_and(|own| own.opened_at.is_some()) {
             flags |= Self::HAS_OPENED_AT;
         }
         out.put_u8(flags);
-        if let Some(opened_at) = self.own.opened_at {
+        out.put_varint(self.reached);
+        let Some(Own { opened_at, ring }) = self.own else { return };
+        if let Some(opened_at) = opened_at {
             out.put_varint(opened_at);
         }
-        out.put_varint(self.reached);
-        out.put_varint(self.own.ring.number.word());
-        out.put_u64(self.own.ring.digest);
+        out.put_varint(ring.number.word());
+        out.put_u64(ring.digest);
     }
 
     pub(super) fn decode(payload: &[u8]) -> Result<Self, DecodeError> {
         let mut from = Decoder::new(payload);
         let flags = from.u8("flags of a notice")?;
-        if flags > Self::RECEIVER_IS_OLD | Self::HAS_OPENED_AT {
+        let has_own = flags & Self::HAS_OWN != 0;
+        let mut known = Self::RECEIVER_IS_OLD | Self::HAS_OWN;
+        if has_own {
+            known |= Self::HAS_OPENED_AT;
+        }
+        if flags & !known != 0 {
             return Err(DecodeError::Invalid("flags of a notice"));
         }
-        let mut opened_at = None;
-        if flags & Self::HAS_OPENED_AT != 0 {
-            opened_at = Some(from.varint("first batch")?);
-        }
         let reached = from.varint("last batch")?;
-        let number = RingNumber::of_word(from.varint("ring")?);
-        let ring = RingName { number, digest: from.u64("digest of the ring")? };
+        let mut own = None;
+        if has_own {
+            let mut opened_at = None;
+            if flags & Self::HAS_OPENED_AT != 0 {
+                opened_at = Some(from.varint("first batch")?);
+            }
+            let number = RingNumber::of_word(from.varint("ring")?);
+            let ring = RingName { number, digest: from.u64("digest of the ring")? };
+            own = Some(Own { opened_at, ring });
+        }
         from.finish()?;
-        let is_receiver_old = flags & Self::RECEIVER_IS_OLD != 0;
-        Ok(Self { own: Own { opened_at, ring }, reached, is_receiver_old })
+        Ok(Self { own, reached, is_receiver_old: flags & Self::RECEIVER_IS_OLD != 0 })
     }
 }
 
@@ -256,7 +272,9 @@ mod tests {
         let mut frames = FrameReader::new(NOTICE_BYTES_MAX);
         frames.push(&bytes);
         let frame = frames.next_frame().unwrap()?;
-        Some(take(to, &as_peer(from), frame.payload).unwrap())
+        let mut receiver = Notifier::new(&as_peer(from));
+        receiver.take(to, &as_peer(from), frame.payload).unwrap();
+        Some(receiver.is_peer_old)
     }
 
     fn is_found_old(from: &LocalInfo, witness: &LocalInfo) -> bool {
@@ -288,7 +306,10 @@ mod tests {
         let mut to_the_copy = Notifier::new(&as_peer(&restarted));
         send(&mut to_the_copy, &witness, &restarted);
         assert_eq!(restarted.outdated().now_or_never(), None);
-        to_the_copy.set_peer_old(true);
+        let mut payload = Vec::new();
+        let own = Some(*lock(&restarted.notices().own));
+        Notice { own, reached: 0, is_receiver_old: false }.encode(&mut payload);
+        to_the_copy.take(&witness, &as_peer(&restarted), &payload).unwrap();
         send(&mut to_the_copy, &witness, &restarted);
         assert_eq!(restarted.outdated().now_or_never(), Some(3));
 
@@ -313,13 +334,34 @@ mod tests {
         assert!(send(&mut Notifier::new(&as_peer(&older)), &local, &older).is_none());
     }
 
+    #[test]
+    fn a_notice_of_a_batch_alone_keeps_the_verdict_and_the_ring() {
+        let witness = LocalInfo::new("c", "n2", NodeId(2), 1);
+        is_found_old(&process(1, 80, 100), &witness);
+        let image = process(2, 90, 95);
+        let ring = RingName { number: RingNumber::FIRST, digest: 7 };
+        image.notices().set_ring(ring);
+        let mut sender = Notifier::new(&as_peer(&witness));
+        let mut receiver = Notifier::new(&as_peer(&image));
+        for (reached, payload_bytes, news) in [(95, 12, Some(ring)), (120, 2, None)] {
+            image.notices().reached.store(reached, Ordering::Release);
+            let mut bytes = Vec::new();
+            sender.append_news(&image, &mut bytes);
+            let payload = &bytes[frame::HEADER_BYTES..];
+            assert_eq!(payload.len(), payload_bytes);
+            assert_eq!(receiver.take(&witness, &as_peer(&image), payload), Ok(news));
+            assert!(receiver.is_peer_old);
+        }
+    }
+
     proptest! {
         #[test]
         fn a_notice_survives_its_encoding(
             opened_at: Option<u64>, reached: u64, word: u64, digest: u64, is_receiver_old: bool,
+            has_own: bool,
         ) {
             let ring = RingName { number: RingNumber::of_word(word), digest };
-            let notice = Notice { own: Own { opened_at, ring }, reached, is_receiver_old };
+            let notice = Notice { own: has_own.then_some(Own { opened_at, ring }), reached, is_receiver_old };
             let mut bytes = Vec::new();
             notice.encode(&mut bytes);
             prop_assert!(bytes.len() <= NOTICE_BYTES_MAX);

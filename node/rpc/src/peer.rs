@@ -25,7 +25,7 @@ use super::frame::{FrameReader, Kind};
 use super::identity::{LocalInfo, PeerInfo};
 use super::lock;
 use super::message::{self, Call, NodeStatus, Ping, Received, RequestHead};
-use super::notice::{self, Notifier};
+use super::notice::Notifier;
 use super::options::Options;
 use super::outbox::{self, Outbox};
 use super::pending::Pending;
@@ -489,6 +489,9 @@ impl Shared {
             self.on_pong(time::now());
             return Ok(());
         }
+        if let Err(Refusal::NotHolder { ring }) = reply {
+            self.local.note_ring(&self.name, ring, None);
+        }
         let mut channel = lock(&self.channel);
         channel.counters.replies += 1;
         let waker = channel.pending.complete(number, reply.map_err(CallError::Refused));
@@ -500,10 +503,13 @@ impl Shared {
     }
 
     fn on_notice(&self, payload: &[u8]) -> Result<(), LinkError> {
-        // The notice goes to gossip, whose lock must not be taken under that of the channel.
-        let Some(peer) = lock(&self.channel).info.clone() else { return Ok(()) };
-        let is_old = notice::take(&self.local, &peer, payload)?;
-        lock(&self.channel).notifier.set_peer_old(is_old);
+        let mut channel = lock(&self.channel);
+        let Channel { notifier, info: Some(peer), .. } = &mut *channel else { return Ok(()) };
+        let ring = notifier.take(&self.local, peer, payload)?;
+        drop(channel);
+        if let Some(ring) = ring {
+            self.local.note_ring(&self.name, ring.number, Some(ring.digest));
+        }
         Ok(())
     }
 

@@ -186,6 +186,9 @@ fn request_frame(number: u64, remaining: Duration, request: &impl Call) -> Vec<u
 async fn next_request(stream: &mut TcpStream, frames: &mut FrameReader) {
     loop {
         while let Some(frame) = frames.next_frame().unwrap() {
+            if frame.kind == Kind::Notice {
+                continue;
+            }
             assert_eq!(frame.kind, Kind::Request);
             let (_, _, request) = message::decode_request(frame.payload, time::now()).unwrap();
             if !matches!(request, Request::Ping(_)) {
@@ -202,6 +205,9 @@ async fn next_reply(
 ) -> Option<(u64, Result<Reply, Refusal>)> {
     loop {
         if let Some(frame) = frames.next_frame().unwrap() {
+            if frame.kind == Kind::Notice {
+                continue;
+            }
             assert_eq!(frame.kind, Kind::Reply);
             let (number, received) = message::decode_reply(frame.payload).unwrap();
             // These tests send no request whose reply is a block.

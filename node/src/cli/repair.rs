@@ -24,6 +24,8 @@ const POLL_EVERY: Duration = Duration::from_millis(200);
 const REPORT_EVERY: Duration = Duration::from_secs(10);
 /// Time that `--wait` waits for a node that does not answer. It may be starting, or not exist.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// Time that `--wait` waits for an admission while nodes are away.
+const ADMISSION_WITHIN: Duration = Duration::from_secs(10);
 
 /// Arguments of `starling repair`.
 #[derive(Debug, clap::Args)]
@@ -81,6 +83,15 @@ async fn repair(args: &Args) -> Result<Exit, Failure> {
     } else {
         print(&page(&progress, args.partition))?;
     }
+    if args.wait && !progress.awaited.is_empty() {
+        let awaited = progress.awaited.join(", ");
+        return Err(Failure::unavailable(format!(
+            "{} has a new or old data directory, and is not admitted without {}\n  start the nodes \
+             that are down, or do what `starling status` says, and run this again",
+            Printable(&progress.node),
+            Printable(&awaited)
+        )));
+    }
     if args.wait && !missed.is_empty() {
         let (node, missed) = (Printable(&progress.node), Vec::from_iter(missed).join(", "));
         let text =
@@ -113,7 +124,12 @@ async fn compare(args: &Args, answered_at: &mut Instant) -> Result<Compared, Fai
         *answered_at = time::now();
         let progress = read(node, &answer)?;
         let missed = missed(&progress, args.partition, time::now().since(began));
-        if !args.wait || is_done(&progress, args.partition) {
+        let is_over = if progress.awaited.is_empty() {
+            is_done(&progress, args.partition)
+        } else {
+            time::now().since(began) >= ADMISSION_WITHIN
+        };
+        if !args.wait || is_over {
             return Ok(Compared { answer, progress, missed });
         }
         if !missed.is_empty() && time::now() >= report_at {

@@ -179,6 +179,15 @@ impl Config {
         self.members.is_empty() && !self.founders.contains(&self.node)
     }
 
+    /// Names of the storage nodes that begin the cluster, sorted. Empty if the file lists none.
+    pub(crate) fn founder_names(&self) -> Vec<String> {
+        let listed = self.members.iter().filter(|member| member.vnodes > 0);
+        let mut names: Vec<String> = listed.map(|member| member.name.clone()).collect();
+        names.extend(self.founders.iter().cloned());
+        names.sort();
+        names
+    }
+
     /// Returns the names of the nodes that form the first ring. Empty if the node joins a cluster.
     pub(crate) fn ring_names(&self) -> Vec<&str> {
         if self.joins_cluster() {

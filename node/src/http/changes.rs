@@ -86,7 +86,7 @@ fn read<T: for<'a> Deserialize<'a>>(body: &[u8]) -> Result<T, Problem> {
 fn unreadable(error: &serde_json::Error) -> Problem {
     let detail = format!(
         "the change cannot be read: {error}: send an object with join, leave, remove, lost, \
-         replace, weight, zone, copies, datacenter or fewer_zones, as {PLAN} takes it"
+         without, replace, weight, zone, copies, datacenter or fewer_zones, as {PLAN} takes it"
     );
     Problem::bad_request("bad-change", detail)
 }

@@ -253,6 +253,7 @@ pub async fn repair(State(app): State<Arc<App>>) -> Json {
     let pace = app.anti_entropy.pace();
     let unverified = stats.iter().filter(|stats| stats.unverified).count() as u64;
     let collectable_keys = app.tombstones.candidates() as u64;
+    let awaited = if app.ring.awaits_admission() { app.ring.awaited_members() } else { Vec::new() };
     let repair = admin::Repair {
         node: app.config.node.clone(),
         period_ms: app.config.anti_entropy.period_ms,
@@ -265,6 +266,7 @@ pub async fn repair(State(app): State<Arc<App>>) -> Json {
         unverified,
         partitions: partitions.collect(),
         incomplete: app.replica.incomplete(),
+        awaited,
     };
     as_json(&repair)
 }

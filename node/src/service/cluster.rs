@@ -26,7 +26,7 @@ mod key_windows;
 mod speed;
 mod view;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
@@ -70,6 +70,8 @@ pub struct Cluster {
     fence: Arc<AtomicU32>,
     /// Name the ring to each peer.
     notices: Arc<Notices>,
+    /// The rings that peers have named, unless they are older than this node's.
+    named: Mutex<BTreeMap<String, RingName>>,
 }
 
 impl Cluster {
@@ -93,6 +95,7 @@ impl Cluster {
             changed: Notify::new(),
             fence: Arc::default(),
             notices: Arc::default(),
+            named: Mutex::default(),
         }
     }
 
@@ -106,7 +109,7 @@ impl Cluster {
 
     fn name_ring(&self, ring: &Ring) {
         self.fence.store(ring.request_fence(), Ordering::Release);
-        self.notices.set_ring(ring.record().name());
+        self.notices.set_ring(ring.name());
     }
 
     /// Name of this node.
@@ -138,7 +141,8 @@ impl Cluster {
         self.version.load(Ordering::Acquire)
     }
 
-    fn note_change(&self) {
+    /// Wakes the tasks that wait for a change.
+    pub(crate) fn note_change(&self) {
         self.version.fetch_add(1, Ordering::AcqRel);
         self.changed.notify_waiters();
     }
@@ -163,7 +167,7 @@ impl Cluster {
     ) {
         let view = self.view();
         if ring > view.ring.number() {
-            self.note_newer_ring(view.name(node));
+            // The connection has passed that ring on.
             return;
         }
         let Some(holder) = view.holder_at(partition, replica) else { return };
@@ -175,11 +179,25 @@ impl Cluster {
         }
     }
 
-    /// Takes note that the member called `name` has `ring`.
-    pub(super) fn note_ring(&self, name: &str, ring: RingName) {
-        if ring.number > self.view().ring.number() {
+    /// Takes note that the member called `name` has the ring `number`, with this `digest`.
+    pub(super) fn note_ring(&self, name: &str, number: RingNumber, digest: Option<u64>) {
+        let own = self.view().ring.number();
+        if number > own {
             self.note_newer_ring(name);
         }
+        if let Some(digest) = digest {
+            let mut named = lock(&self.named);
+            named.insert(name.to_owned(), RingName { number, digest });
+            named.retain(|_, ring| ring.number >= own);
+        }
+    }
+
+    /// A member that has named another ring with the number of this node's.
+    pub(crate) fn forked_member(&self) -> Option<String> {
+        let own = self.view().ring.name();
+        let named = lock(&self.named);
+        let fork = named.iter().find(|(_, ring)| ring.number == own.number && **ring != own);
+        fork.map(|(name, _)| name.clone())
     }
 
     /// Notes that the member called `name` has a newer ring.

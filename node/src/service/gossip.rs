@@ -225,15 +225,14 @@ impl Gossip {
         (newest, machine.having_ring(newest))
     }
 
-    /// The members that were heard to have the ring `number`.
-    pub(crate) fn having_ring(&self, number: RingNumber) -> Vec<Arc<str>> {
-        self.inner.lock().machine.having_ring(number)
+    /// True if the member called `name` told this one that it has no ring yet.
+    pub(crate) fn has_no_ring(&self, name: &str) -> bool {
+        self.inner.lock().machine.has_no_ring(name)
     }
 
-    /// True if all these members told this one that they have no ring yet.
-    pub(crate) fn have_no_ring(&self, names: &[&str]) -> bool {
-        let state = self.inner.lock();
-        names.iter().all(|name| state.machine.has_no_ring(name))
+    /// True once members that this node has forgotten have had time to reach it.
+    pub(crate) fn has_listened(&self) -> bool {
+        self.inner.lock().machine.has_listened()
     }
 
     /// Asks the members in `names` that have not told it yet whether they have a ring. In a large
@@ -241,11 +240,6 @@ impl Gossip {
     pub async fn ask_for_ring(&self, names: &[&str]) {
         let effects = self.inner.call(|machine, _, out| machine.ask_for_ring(names, out));
         self.inner.carry_out(effects).await;
-    }
-
-    /// True while a member, or one of `names`, may be about to tell its ring for the first time.
-    pub(crate) fn awaits_rings(&self, names: &[&str]) -> bool {
-        self.inner.lock().machine.awaits_rings(names, time::now())
     }
 
     /// Tells others that this node has the ring `number`.

@@ -266,15 +266,13 @@ impl Handler for PeerService {
             }
             Request::AskVote(AskVote(question)) => {
                 let ring = self.ring.clone();
-                let from = from.peer().name.clone();
-                later(async move { ring.vote_for(&from, question).await }, |answer| {
+                later(async move { ring.vote(question).await }, |answer| {
                     Reply::RingVote(Box::new(answer))
                 })
             }
             Request::Survey(request) => {
                 let ring = self.ring.clone();
-                let from = Some(from.peer().name.clone());
-                let surveyed = async move { ring.surveyed(from, &request, head.deadline).await };
+                let surveyed = async move { ring.surveyed(&request, head.deadline).await };
                 later(surveyed, |surveyed| Reply::Surveyed(Box::new(surveyed)))
             }
             Request::Write(write) => {

@@ -64,6 +64,7 @@ pub struct Engine {
     pub(super) incomplete: Arc<StdMutex<std::collections::BTreeSet<u32>>>,
     pub(super) registers: Arc<StdMutex<Registers>>,
     pub(super) recovery: Arc<Recovery>,
+    pub(super) admission: Arc<StdMutex<super::admission::Stored>>,
     cache: Arc<BlockCache>,
     identity: Arc<StdMutex<Identity>>,
     /// `None` once the engine has ended: then another process may have the folder.
@@ -133,8 +134,10 @@ impl Engine {
         let Opened { shared, log, last_batch, store, cache, lost } = opened;
 
         let recovery = Recovery::load(dir, shared.hints.now_ms()).await?;
+        let admission = super::admission::load(dir).await?;
         let log_writes = log.recent_writes.clone();
         let engine = Self::start(shared, cache, &store, log_writes, recovery, identity_file);
+        *starling_runtime::sync::lock(&engine.admission) = admission;
         let log_writer = LogWriter::new(log, Guard::new(&engine), last_batch);
         engine.spawn_tasks(log_writer, store, lock);
         if let Some((before, damage)) = &lost {
@@ -172,6 +175,7 @@ impl Engine {
             incomplete: Arc::default(),
             registers: Arc::default(),
             recovery: Arc::new(recovery),
+            admission: Arc::default(),
             cache,
             identity: Arc::new(StdMutex::new(identity_file.identity())),
             identity_file: Arc::new(Mutex::new(Some(identity_file))),

@@ -54,6 +54,7 @@
 #![forbid(unsafe_code)]
 
 mod accept_loss;
+mod admission;
 mod backward;
 pub mod checkpoint;
 mod cluster_file;

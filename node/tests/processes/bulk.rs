@@ -170,6 +170,7 @@ fn nothing_is_called_complete_while_registers_lack_their_majority() {
         fs::remove_dir_all(cluster.folder.path().join("data1")).unwrap();
         cluster.boot(1);
         cluster.boot(2);
+        cluster.admit_without(2, "n0").await;
         shows(&cluster, 2, "/v1/kv/other/k?r=2&sloppy=false", "no-such-key").await;
         shows(&cluster, 1, "/v1/cluster/repair", r#""unverified":0"#).await;
         operator.run(&format!("backup b --retry-for 0 {last}"), 3, "incomplete");

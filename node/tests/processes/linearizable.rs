@@ -158,6 +158,7 @@ fn a_wiped_replica_does_not_outvote_the_last_copy() {
         std::fs::remove_dir_all(processes.folder.path().join("data1")).unwrap();
         processes.boot(1);
         processes.boot(2);
+        processes.admit_without(2, "n0").await;
         until("the wiped node has verified its copy", async || {
             let request = Request::get("/v1/kv/other/k?r=2&sloppy=false");
             let got = Client::new(node).send(request, soon()).await.map(|got| got.status);

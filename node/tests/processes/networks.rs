@@ -157,6 +157,11 @@ fn a_repair_names_a_replica_that_is_down_and_fails_if_it_needs_that() {
         processes.kill(2);
         processes.put_back(1, None);
         processes.boot(1);
+        let unadmitted = processes.repair_at(1);
+        let text = String::from_utf8_lossy(&unadmitted.stderr);
+        assert_eq!(unadmitted.status.code(), Some(3), "{text}");
+        assert!(text.contains("is not admitted without n2"), "{text}");
+        processes.admit_without(0, "n2").await;
         for (at, code) in [(1, 3), (0, 0)] {
             let done = processes.repair_at(at);
             let text = String::from_utf8_lossy(&done.stderr);

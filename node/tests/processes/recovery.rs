@@ -68,6 +68,18 @@ impl Processes {
         .await;
     }
 
+    /// Waits until the status says that an admission needs the node `absent`, and runs the command
+    /// that it prints.
+    pub(super) async fn admit_without(&self, at: usize, absent: &str) {
+        let command = format!("cluster commit --without {absent}");
+        self.until_printed(at, "status", &format!("--without {absent}`")).await;
+        until(&command, async || match linearizable::starling(self.http[at], &command) {
+            (0, _) => Ok(()),
+            (_, printed) => Err(printed),
+        })
+        .await;
+    }
+
     pub(super) async fn until_metric(&self, at: usize, line: &str) {
         let mut client = Client::new(self.http[at]);
         until(line, async || {
@@ -114,6 +126,15 @@ impl Processes {
         copy(&self.directory(at).join("snapshots/s"), &kept);
         kept
     }
+
+    /// A copy of the directory of a running node, which does not know that it is one.
+    fn image_of(&self, at: usize) -> PathBuf {
+        let image = self.folder.path().join(format!("image{at}"));
+        self.signal(at, "STOP");
+        copy(&self.directory(at), &image);
+        self.signal(at, "CONT");
+        image
+    }
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -147,10 +168,7 @@ fn older_image_that_starts_first_brings_no_deleted_key_back() {
     task::block_on(1, async {
         let mut processes = cluster(3).await;
         processes.each_key(Method::PUT, 0..60).await;
-        let image = processes.folder.path().join("image");
-        processes.signal(2, "STOP");
-        copy(&processes.directory(2), &image);
-        processes.signal(2, "CONT");
+        let image = processes.image_of(2);
         processes.each_key(Method::DELETE, 0..50).await;
         for at in 0..3 {
             processes.until_metric(at, "starling_tombstones_collected_total 50").await;
@@ -173,6 +191,47 @@ fn older_image_that_starts_first_brings_no_deleted_key_back() {
         let told = processes.command_at(0, "import b", export.stdout.take().unwrap().into());
         assert!(export.wait().unwrap().success());
         assert_eq!(processes.each_key(Method::GET, 0..60).await, 60, "{told}");
+    })
+    .unwrap();
+}
+
+#[test]
+fn image_of_a_running_node_is_recognized_by_a_peer_that_has_restarted() {
+    task::block_on(1, async {
+        let settings = "ring: {partitions: 16}\nbuckets: {cas: {conflicts: linearizable}}";
+        let mut processes = Processes::start_each(&[settings; 3]).await;
+        for node in &processes.http {
+            linearizable::all_vote(*node).await;
+        }
+        let image = processes.image_of(1);
+        // Only n0 and n1 know of the lock.
+        processes.kill(2);
+        let take = async |node| {
+            until("a majority responds", async || {
+                let line = "PUT /v1/kv/cas/lock";
+                match linearizable::send(node, line, "If-None-Match: *", "1").await {
+                    (status @ (200 | 201 | 412), ..) => Ok(status),
+                    other => Err(format!("{other:?}")),
+                }
+            })
+            .await
+        };
+        assert_ne!(take(processes.http[0]).await, 412);
+        processes.kill(1);
+        processes.signal(0, "TERM");
+        processes.children[0].take().unwrap().wait().unwrap();
+        processes.put_back(1, Some(&image));
+        processes.boot(0);
+        processes.boot(2);
+        processes.until_metric(0, "starling_ready 1").await;
+        processes.boot(1);
+        processes.ready().await;
+        linearizable::all_vote(processes.http[1]).await;
+        // A ring has admitted the image.
+        let overview = linearizable::send(processes.http[1], "GET /v1/cluster/overview", "", "");
+        assert_eq!(overview.await.1["ring"]["number"], 2);
+        processes.kill(0);
+        assert_eq!(take(processes.http[1]).await, 412);
     })
     .unwrap();
 }
@@ -277,7 +336,8 @@ fn restart_during_the_hand_off_of_a_snapshot_loses_no_key() {
 fn writes_under_an_outdated_policy_are_readable_or_quarantined() {
     task::block_on(1, async {
         let mut processes = cluster(3).await;
-        let backups = [1, 2].map(|at| processes.snapshot_of(at));
+        // Their only witness will be away.
+        let backups = [1, 2].map(|at| processes.image_of(at));
         let [intact, old, _] = processes.http[..] else { panic!("there are three nodes") };
         let succeed = async |node, line: &str, body: &str| {
             until(line, async || match linearizable::send(node, line, "", body).await {
@@ -323,6 +383,33 @@ fn writes_under_an_outdated_policy_are_readable_or_quarantined() {
 }
 
 #[test]
+fn restored_majority_waits_for_the_node_that_knows_a_later_bucket() {
+    task::block_on(1, async {
+        let mut processes = cluster(3).await;
+        let backups = [1, 2].map(|at| processes.snapshot_of(at));
+        let restored = processes.http[1];
+        let created =
+            linearizable::starling(restored, "bucket create cas --conflicts linearizable");
+        assert_eq!(created.0, 0, "{}", created.1);
+        processes.kill_all();
+        for (at, backup) in (1..).zip(&backups) {
+            processes.put_back(at, Some(backup));
+            processes.boot(at);
+        }
+        processes.until_printed(1, "status", "--without n0`").await;
+        assert_eq!(linearizable::send(restored, "PUT /v1/kv/cas/k", "", "1").await.0, 503);
+
+        processes.boot(0);
+        processes.ready().await;
+        linearizable::all_vote(restored).await;
+        let (status, _, etag) = linearizable::send(restored, "PUT /v1/kv/cas/k", "", "2").await;
+        assert!(status == 200 && !etag.is_empty(), "{status} {etag:?}");
+        processes.until_printed(1, "status", "All is well").await;
+    })
+    .unwrap();
+}
+
+#[test]
 fn a_copy_that_was_rebuilt_without_a_replica_proves_no_absence() {
     task::block_on(1, async {
         let mut processes = cluster(3).await;
@@ -333,6 +420,7 @@ fn a_copy_that_was_rebuilt_without_a_replica_proves_no_absence() {
         [0, 1].into_iter().for_each(|at| processes.kill(at));
         processes.put_back(1, None);
         [1, 2].into_iter().for_each(|at| processes.boot(at));
+        processes.admit_without(2, "n0").await;
         processes.until_metric(1, "starling_unverified_ranges 0").await;
         // It does not forget that.
         processes.kill(1);

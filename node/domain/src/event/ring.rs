@@ -33,6 +33,8 @@ events! {
     WritesPaused { partition: u32 } "pauses writes to partition {partition} while it moves";
 
     [Step]
+    AdmissionAwaited "serves none of its replicas until a ring admits its data directory";
+    Admitted { ring: RingNumber } "is admitted by ring {ring}";
     BucketAborted { is_final: bool } "aborts the creation of a bucket";
     BucketBegun { policy: u64 } "begins to create a bucket";
     BucketCreated "created a bucket";
@@ -52,6 +54,6 @@ events! {
     SuspectNamedLost { _, at: NodeIndex } "is told that a suspect voter is lost";
     VoteAsked "is asked for its vote on a ring";
     VoteGiven { answer: u64, after: u64 } "responds with its vote on a ring";
-    VoterLost "finds that a voter has lost its votes";
+    VoterLost "finds that a voter is not admitted";
     VotesCounted { after: RingNumber, voters: usize } "counts the votes of {voters} voters";
 }

@@ -115,6 +115,9 @@ const ANSWER_DATAGRAMS_MAX: usize = 16;
 const SPREAD_MAX: usize = 8;
 /// Members that a stopping member says goodbye to.
 const GOODBYES_MAX: usize = 16;
+/// In each round, a cluster asks its silent seeds and some of its members that are down. So many
+/// rounds allow for lost datagrams.
+const LISTENING_ROUNDS: u64 = 3;
 /// Seeds kept at most.
 const SEEDS_MAX: usize = 256;
 /// Highest incarnation that a member gives itself.
@@ -125,8 +128,6 @@ const AHEAD_MS_MAX: u64 = 100 * 365 * 86_400_000;
 /// Intervals for which the ring of a process counts that is not known as a member. A process that
 /// is starting sends once an interval.
 const RECENT_RING_INTERVALS: u32 = 3;
-/// Time after a start in which all members that can be reached have responded, on any continent.
-const RINGS_WITHIN: Duration = Duration::from_secs(1);
 
 /// Number of own pauses that are remembered at most. With more, a probe would end too late to
 /// mark a dead member down within 15 intervals.
@@ -347,15 +348,10 @@ impl Machine {
         self.members.get(hash_of(name)).is_some_and(|entry| entry.ring == Some(0))
     }
 
-    /// True while a member, or one of `names`, may be about to tell its ring for the first time.
-    /// The first one to respond may be on an empty folder too, and know less than a remote one.
-    pub fn awaits_rings(&self, names: &[&str], now: Instant) -> bool {
-        let is_unknown = |name: &&str| self.members.get(hash_of(name)).is_none();
-        let asked_at = self.belonging.adopted_at.or(self.own_name.listening_since()).unwrap_or(now);
-        now < self.recovering_until.max(asked_at + RINGS_WITHIN)
-            && (names.iter().any(is_unknown)
-                || self.members.values().any(|entry| entry.ring.is_none()))
-            && !mutant("first-response-decides-the-ring")
+    /// True once it has run so long that members which remember it, and which it does not know,
+    /// have had time to reach it.
+    pub fn has_listened(&self) -> bool {
+        self.rounds > LISTENING_ROUNDS
     }
 
     /// Asks the members in `names` that have not told it yet whether they have a ring.

@@ -69,8 +69,8 @@ pub enum Role {
     },
     /// Gave the replica away and does not know yet whether it was taken. Answers no request.
     HandingOver(Receiver),
-    /// Held the replica when its folder was copied. Does not know yet whether another node has
-    /// taken it since. Answers no request.
+    /// Claims the replica from an empty or old directory. Does not know yet whether another node
+    /// has taken it since. Answers no request.
     Recovering,
 }
 
@@ -186,6 +186,28 @@ impl Holding {
                 _,
             ) => {}
         }
+    }
+
+    /// Stops serving, until the directory is [admitted](super::admission) and no other node turns
+    /// out to hold the replica. A hand-over that it was in may have ended long ago.
+    pub fn suspend(&mut self) {
+        let may_hold = matches!(self.role, Role::Serving { .. } | Role::HandingOver(_));
+        if may_hold && !mutant("unadmitted-directory-serves") {
+            self.role = Role::Recovering;
+        }
+    }
+
+    /// Claims the `wanted` replica with the data of an old directory that it was about to hand off.
+    /// No other node may hold that replica, so there may be none that takes the data.
+    pub fn reclaim(&mut self, wanted: ReplicaId) {
+        if self.role == Role::Released {
+            *self = Self { replica: wanted, role: Role::Recovering };
+        }
+    }
+
+    /// The replica that the node serves, or wants to serve again.
+    pub fn claimed(&self) -> Option<ReplicaId> {
+        matches!(self.role, Role::Serving { .. } | Role::Recovering).then_some(self.replica)
     }
 
     /// Notes that there is still data of a partition that this node does not hold.

@@ -58,11 +58,14 @@
 //! Sources: `DeCandia` et al., "Dynamo" (2007), section 6.2, strategy 3; Mirrokni et al.,
 //! "Consistent Hashing with Bounded Loads" (2018).
 
+pub mod admission;
 mod assign;
+pub mod founding;
 pub mod handover;
 mod places;
 pub mod planner;
 mod points;
+pub mod proposal;
 pub mod record;
 mod shares;
 pub mod vote;
@@ -193,6 +196,7 @@ pub struct Ring {
     /// For each member: number of partitions of which it should be a home replica.
     fair: Vec<f64>,
     digest: u64,
+    name: RingName,
 }
 
 impl Ring {
@@ -271,8 +275,9 @@ impl Ring {
             }
         }
         let digest = record.digest();
+        let name = record.name();
         let owners = owners.len();
-        Self { by_name, lists, homes, parts, owners, held, fair, digest, record }
+        Self { by_name, lists, homes, parts, owners, held, fair, digest, name, record }
     }
 
     /// The bucket policies that were decided with the record.
@@ -284,6 +289,11 @@ impl Ring {
     /// last change of the catalog if that is later.
     pub fn request_fence(&self) -> u32 {
         self.record.fence().max(self.record.catalog.changed())
+    }
+
+    /// The [name](RingRecord::name) of the record.
+    pub fn name(&self) -> RingName {
+        self.name
     }
 
     /// What nodes agreed on.

@@ -114,12 +114,12 @@ pub struct Replica {
 }
 
 /// A voter: a member and the data folder that it had when the record was made. A member with a new
-/// folder has lost its promises, so it has no vote until a later record names that folder.
+/// folder has lost its promises, so it has no vote until it is [admitted](super::admission).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Voter {
     /// The member.
     pub node: NodeIndex,
-    /// Its folder. `None`: the first ring of a cluster that lists its members names no folders.
+    /// Its folder. `None`: the first ring of an earlier release names no folders.
     pub folder: Option<NodeId>,
 }
 

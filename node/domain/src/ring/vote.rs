@@ -17,25 +17,22 @@
 //! already. So a record that was accepted by a minority is not lost, and one that was decided never
 //! changes.
 //!
-//! A voter syncs its state before it answers. A voter with a new data folder has lost its promises,
-//! so it does not vote until a later record [names](super::record::Voter) that folder. If all
-//! others answer they are enough, be they no majority: some of them know each record that a
-//! majority accepted. So one of two nodes can still change the ring when the other has lost its
-//! disk.
+//! A voter syncs its state before it answers. A voter on an empty or old directory has lost its
+//! promises, so it does not vote until it is [admitted](super::admission). If all others answer
+//! they are enough, be they no majority: some of them know each record that a majority accepted. So
+//! one of two nodes can still change the ring when the other has lost its disk.
 //!
 //! If most voters have lost their promises, as after a restore of the whole cluster, no record can
-//! be decided like that. An operator's change then *begins anew*: all voters must be there and
-//! agree, also those with new folders. The record gets a new [era](RingNumber), so it counts more
-//! than any that the disks have forgotten. The steps that finish an open change do the same.
+//! be decided like that. A [proposal](super::proposal) then *begins anew*, in a new era.
 //!
 //! The value of a vote is a record together with its [catalog](crate::catalog).
 //!
 //! Source: Lamport, "Paxos Made Simple" (2001).
 
-use super::record::{RingNumber, Voter};
-use super::{NodeIndex, RingRecord};
+use super::RingRecord;
+use super::admission::Seat;
+use super::record::RingNumber;
 use crate::catalog::Catalog;
-use crate::causality::NodeId;
 use crate::codec::{DecodeError, Decoder, Encode};
 use starling_runtime::mutant;
 
@@ -108,34 +105,31 @@ impl Answer {
 pub struct Acceptor {
     promised: Ballot,
     accepted: Option<(Ballot, RingRecord)>,
+    /// True if this process has accepted that record. It is not stored.
+    is_recent: bool,
 }
 
 impl Acceptor {
-    /// True if each majority needs the vote of `me`, which has accepted no ring after `present`. If
-    /// there is one, an earlier directory of this node has voted for it.
-    pub fn rules_out_successor(&self, present: &RingRecord, me: Option<NodeIndex>) -> bool {
-        let others = present.voters.iter().filter(|voter| Some(voter.node) != me).count();
-        self.accepted.is_none()
-            && 2 * others <= present.voters.len()
+    /// True if `next` needed the vote of `me`, which has accepted no ring after `present`. Then an
+    /// earlier directory of this node has voted for it.
+    pub fn rules_out(&self, next: RingNumber, present: &RingRecord, me: Seat) -> bool {
+        let is_needed = present.voters.len() <= 2 && me.has_vote(present);
+        // An operator may begin an era without it.
+        is_needed
+            && next.era == present.number.era
+            && self.accepted.is_none()
             && !mutant("missed-vote-is-no-evidence")
     }
 
     /// Answers `question`. The caller must sync this state before it sends the answer. `present`
-    /// is the ring that this node has, `me` the node and its folder.
-    pub fn answer(
-        &mut self,
-        question: Question,
-        present: &RingRecord,
-        me: (Option<NodeIndex>, NodeId),
-    ) -> Answer {
+    /// is the ring that this node has.
+    pub fn answer(&mut self, question: Question, present: &RingRecord, me: Seat) -> Answer {
         let Question { after, ballot, record } = question;
         if after != present.number {
             return Answer::OtherRing(present.number);
         }
-        let may_vote = match ballot.begins_anew() {
-            true => present.voters.iter().any(|voter| Some(voter.node) == me.0),
-            false => is_voter(&present.voters, me),
-        };
+        let may_vote =
+            if ballot.begins_anew() { me.is_voter(present) } else { me.has_vote(present) };
         if !may_vote {
             return Answer::NoVoter;
         }
@@ -147,6 +141,7 @@ impl Acceptor {
             None => Answer::Promised(self.accepted.clone()),
             Some(record) => {
                 self.accepted = Some((ballot, record));
+                self.is_recent = true;
                 Answer::Accepted
             }
         }
@@ -155,6 +150,11 @@ impl Acceptor {
     /// The record that this voter has accepted and that may not be decided yet.
     pub fn accepted(&self) -> Option<&RingRecord> {
         self.accepted.as_ref().map(|(_, record)| record)
+    }
+
+    /// True if this process has accepted `record`, and no earlier one whose vote it has read.
+    pub fn has_just_accepted(&self, record: &RingRecord) -> bool {
+        self.is_recent && self.accepted() == Some(record)
     }
 
     /// Appends the catalog of that record, which [`encode`](Self::encode) leaves out.
@@ -182,14 +182,8 @@ impl Acceptor {
     /// [`DecodeError`].
     pub fn decode(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         let (promised, accepted) = (decode_ballot(from)?, decode_accepted(from)?);
-        Ok(Self { promised, accepted })
+        Ok(Self { promised, accepted, is_recent: false })
     }
-}
-
-fn is_voter(voters: &[Voter], (node, folder): (Option<NodeIndex>, NodeId)) -> bool {
-    let is_me = |voter: &&Voter| Some(voter.node) == node;
-    let voter = voters.iter().find(is_me);
-    voter.is_some_and(|voter| voter.folder.is_none_or(|voting| voting == folder))
 }
 
 /// Counts the answers to one ballot.
@@ -230,6 +224,11 @@ impl Election {
     /// Counts a voter that has no vote in place of a promise.
     pub fn lost(&mut self) {
         self.lost += 1;
+    }
+
+    /// True if a voter has said that it has no vote.
+    pub fn has_lost_voters(&self) -> bool {
+        self.lost > 0
     }
 
     /// True if so many voters have lost their promises that the others can never decide.
@@ -384,7 +383,14 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::ring::{Member, planner};
+    use crate::causality::NodeId;
+    use crate::ring::admission::Admission;
+    use crate::ring::record::Voter;
+    use crate::ring::{Member, NodeIndex, planner};
+
+    fn seat(node: usize, directory: NodeId) -> Seat {
+        Seat { node: Some(NodeIndex(node as u16)), directory, admission: Admission::Granted }
+    }
 
     /// A message of the model, and the proposal that it belongs to.
     #[derive(Clone, Debug)]
@@ -430,7 +436,7 @@ mod tests {
             if kind < 13 && !wire.is_empty() {
                 match wire.swap_remove(pick % wire.len()) {
                     Message::Question { proposal, voter, question } => {
-                        let me = (Some(NodeIndex(voter as u16)), folders[voter]);
+                        let me = seat(voter, folders[voter]);
                         let answer = acceptors[voter].answer(question, &present, me);
                         wire.push(Message::Answer { proposal, answer });
                     }
@@ -530,11 +536,16 @@ mod tests {
         let voter = |at| Voter { node: NodeIndex(at), folder: None };
         for (voters, me, blocks) in [(1, 0, true), (2, 0, true), (2, 2, false), (3, 0, false)] {
             present.voters = (0..voters).map(voter).collect();
-            let me = Some(NodeIndex(me));
-            assert_eq!(Acceptor::default().rules_out_successor(&present, me), blocks);
+            let me = seat(me, NodeId(1));
+            let next = present.number.next();
+            let idle = Acceptor::default();
+            assert_eq!(idle.rules_out(next, &present, me), blocks);
             let accepted = Some((Ballot::default(), ring(2)));
             let voted = Acceptor { accepted, ..Acceptor::default() };
-            assert!(!voted.rules_out_successor(&present, me));
+            assert!(!voted.rules_out(next, &present, me));
+            assert!(!idle.rules_out(RingNumber { era: 1, ..next }, &present, me));
+            let waiting = Seat { admission: Admission::AwaitedWithNewId, ..me };
+            assert!(!idle.rules_out(next, &present, waiting));
         }
     }
 
@@ -546,7 +557,7 @@ mod tests {
         let mut ask = |begins_anew| {
             let ballot = Ballot::new(1, 7, begins_anew);
             let question = Question { after: present.number, ballot, record: None };
-            acceptor.answer(question, &present, (Some(NodeIndex(0)), NodeId(2)))
+            acceptor.answer(question, &present, seat(0, NodeId(2)))
         };
         assert_eq!(ask(false), Answer::NoVoter);
         assert_eq!(ask(true), Answer::Promised(None));

@@ -166,8 +166,8 @@ fn draining_does_not_wait_for_an_unreachable_caller() {
         time::sleep(Duration::from_millis(1500)).await;
         assert!(!n2.done.is_finished(), "work that runs was cut off");
         go.notify_one();
-        // The goodbye, and the reply.
-        for kind in [Kind::Goodbye, Kind::Reply] {
+        // The goodbye, and the reply behind its notice.
+        for kind in [Kind::Goodbye, Kind::Notice, Kind::Reply] {
             let came = loop {
                 if let Some(frame) = frames.next_frame().unwrap() {
                     break frame.kind;

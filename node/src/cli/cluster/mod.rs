@@ -139,6 +139,10 @@ struct ChangeArgs {
     /// What only they held is lost
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     lost: Vec<String>,
+    /// Nodes that are missing while others wait to be admitted. They stay members. Ring changes
+    /// that only they know are lost
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    without: Vec<String>,
     /// A new node in place of an old one, such as n2=n7. An old one that is up gives its data away
     #[arg(long, value_name = "OLD=NEW", value_delimiter = ',')]
     replace: Vec<Setting<String>>,
@@ -167,6 +171,7 @@ impl ChangeArgs {
             leave: self.leave.clone(),
             remove: self.remove.clone(),
             lost: self.lost.clone(),
+            without: self.without.clone(),
             replace: replace.collect(),
             weight: weight.collect(),
             zone: zone.collect(),

@@ -47,6 +47,10 @@ pub(super) fn page(plan: &Plan, asked: &Asked) -> String {
             "MAY BE LOST: in {count} partitions, writes that only the nodes which are gone have acked\n"
         );
     }
+    if !asked.without.is_empty() {
+        let absent = asked.without.join(", ");
+        page += &format!("MAY BE LOST: ring changes that are known only to {absent}\n");
+    }
     for share in &plan.nodes {
         if let Some(free) = share.free_bytes.filter(|free| *free < share.receives_bytes) {
             let (name, free) = (&share.name, size(free));
@@ -115,6 +119,7 @@ pub(super) fn command(plan: &Plan, asked: &Asked, node: &NodeUrl) -> String {
     add("leave", asked.leave.clone());
     add("remove", asked.remove.clone());
     add("lost", asked.lost.clone());
+    add("without", asked.without.clone());
     add("replace", asked.replace.iter().map(|(old, new)| format!("{old}={new}")).collect());
     add("weight", asked.weight.iter().map(|(name, value)| format!("{name}={value}")).collect());
     add("zone", asked.zone.iter().map(|(name, value)| format!("{name}={value}")).collect());

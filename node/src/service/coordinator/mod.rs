@@ -60,10 +60,12 @@ use super::replica::Replica;
 use super::replica::requests::AnsweredHere;
 use crate::domain::event;
 use crate::domain::key::{Key, Token};
+use crate::domain::object::Object;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{NodeIndex, PartitionId, ReplicaId, Ring};
-use crate::rpc::message::RequestHead;
-use crate::rpc::{CallError, NotSent, Retry, local_time};
+use crate::rpc::message::{FetchHinted, RequestHead};
+use crate::rpc::{CallError, NotSent, Peer, Retry, local_time};
+use crate::runtime::mutant;
 use crate::runtime::rng;
 use crate::runtime::time::{self, Instant};
 
@@ -267,26 +269,58 @@ impl Coordinator {
         }
     }
 
-    /// Calls `ask`, which asks replicas, until N does not change meanwhile. Nodes may have answered
-    /// under the next step of such a change, which needs the answers of others. Replies from before
-    /// a suspend do not count either: their values may be deleted and collected by now.
-    async fn repeat_if_resized<T, F: Future<Output = Result<T, Refusal>>>(
+    /// Calls `ask`, which asks replicas, until the [fence](crate::domain::ring::RingRecord::fence)
+    /// stays the same meanwhile. A node that was removed may have answered, or nodes under the next
+    /// step to another N. Replies from before a suspend do not count either: their values may be
+    /// deleted and collected by now.
+    async fn fenced<T, F: Future<Output = Result<T, Refusal>>>(
         &self,
         ask: impl Fn() -> F,
     ) -> Result<T, Refusal> {
         loop {
             let (view, began) = (self.cluster.view(), local_time());
-            let is_resized = |ring: &Ring| ring.record().resized != view.ring().record().resized;
+            let has_new_fence = |ring: &Ring| {
+                if mutant("removed-node-counts-in-reads") {
+                    return ring.record().resized != view.ring().record().resized;
+                }
+                ring.record().fence() != view.ring().record().fence()
+            };
             tokio::select! {
                 biased;
                 answer = ask() => {
                     let has_slept = local_time().may_have_slept_since(began);
-                    if !is_resized(self.cluster.view().ring()) && !has_slept {
+                    if !has_new_fence(self.cluster.view().ring()) && !has_slept {
                         return answer;
                     }
                 }
                 // Replies that will not count are not worth a round trip over the WAN.
-                () = self.await_ring(is_resized), if view.has_far_replicas() => {}
+                () = self.await_ring(has_new_fence), if view.has_far_replicas() => {}
+            }
+        }
+    }
+
+    /// Asks `peer` for its hints of `key`. If it refuses an older ring, this node gets the newer
+    /// one and asks again.
+    async fn fetch_hinted(
+        &self,
+        peer: &Peer,
+        head: RequestHead,
+        key: &Key,
+    ) -> Result<Option<Arc<Object>>, CallError> {
+        let request = FetchHinted { key: key.clone() };
+        let retry = self.timeouts.retry();
+        loop {
+            let known = self.cluster.view().ring().number();
+            let reply = peer.call_with_retry(head, &request, retry).await;
+            let Err(CallError::Refused(Refusal::NotHolder { ring: newer })) = reply else {
+                return reply;
+            };
+            if newer <= known || mutant("newer-ring-silences-a-fallback") {
+                return reply;
+            }
+            let adopted = self.await_ring(|ring| ring.number() >= newer);
+            if time::timeout_at(retry.give_up_at.min(head.deadline), adopted).await.is_err() {
+                return reply;
             }
         }
     }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use super::{Gossip, Inner};
 use crate::domain::membership::ClusterId;
-use crate::domain::ring::RingName;
+use crate::domain::ring::RingNumber;
 use crate::rpc::identity::{Directory, Sighting};
 
 /// Gossip keeps the peers, which keep this. A strong reference would keep the socket open.
@@ -31,11 +31,11 @@ impl Directory for Members {
         inner.is_some_and(|inner| inner.lock().machine.vouches_for(name, seen.node, seen.process))
     }
 
-    fn note_ring(&self, name: &str, ring: RingName) {
+    fn note_ring(&self, name: &str, number: RingNumber, digest: Option<u64>) {
         if let Some(inner) = self.0.upgrade()
             && let Some((cluster, _)) = inner.subscribers.get()
         {
-            cluster.note_ring(name, ring);
+            cluster.note_ring(name, number, digest);
         }
     }
 }

@@ -109,7 +109,7 @@ impl SeedCheck {
         let progress = Arc::new(Progress {
             gossip,
             joins_cluster: config.joins_cluster(),
-            founders: if config.joins_cluster() { Vec::new() } else { config.founders.clone() },
+            founders: if config.joins_cluster() { Vec::new() } else { config.founder_names() },
             silent_seeds: Mutex::default(),
         });
         let checked = progress.clone();

@@ -14,7 +14,6 @@
 //! another one began.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::commit::CommitError;
@@ -255,7 +254,7 @@ impl RingKeeper {
         }
         let record =
             RingRecord { number, catalog: next(number.number), ..view.ring().record().clone() };
-        match self.decide(record, true).await {
+        match self.decide(record).await {
             Ok((_, true)) => Ok(()),
             Ok((_, false)) | Err(CommitError::Outdated(_)) => Err(CreateError::Busy),
             // All responded, so other proposers were in the way.
@@ -272,20 +271,17 @@ impl RingKeeper {
         let request = &Survey { ring, bucket: bucket.map(str::to_owned) };
         let ask = |node| async move {
             let told = match view.peer(node) {
-                None => self.surveyed(None, request, time::now() + SURVEY_WITHIN).await.ok(),
+                None => self.surveyed(request, time::now() + SURVEY_WITHIN).await.ok(),
                 Some(_) => calls::call_member(view, node, 0, SURVEY_WITHIN, request).await.ok(),
             };
             (view.name(node).to_owned(), told)
         };
         let all = calls::all(view.owners().into_iter().map(ask).collect()).await;
-        match all.iter().find(|(_, told)| told.as_ref().is_some_and(|told| told.ring != ring)) {
-            Some((ahead, _)) => {
-                self.cluster.note_newer_ring(ahead);
-                time::sleep(LOOK_EVERY).await;
-                Err(CreateError::Busy)
-            }
-            None => Ok(Responses(all)),
+        if all.iter().any(|(_, told)| told.as_ref().is_some_and(|told| told.ring != ring)) {
+            time::sleep(LOOK_EVERY).await;
+            return Err(CreateError::Busy);
         }
+        Ok(Responses(all))
     }
 
     /// Has the members that are up take this node's ring. Gossip tells those that do not respond.
@@ -302,19 +298,14 @@ impl RingKeeper {
         }
     }
 
-    /// Responds to a survey of the member `from`; `None`: of this node.
+    /// Responds to a survey, once this node has its ring.
     pub(crate) async fn surveyed(
         &self,
-        from: Option<Arc<str>>,
         request: &Survey,
         deadline: Instant,
     ) -> Result<Surveyed, Refusal> {
         let look = async {
-            let is_behind = || self.view().ring().number() < request.ring;
-            if let Some(from) = from.filter(|_| is_behind()) {
-                self.cluster.note_newer_ring(&from);
-            }
-            while is_behind() {
+            while self.view().ring().number() < request.ring {
                 time::sleep(LOOK_EVERY / 4).await;
             }
             match &request.bucket {

@@ -16,9 +16,11 @@ use super::{ANSWER_WITHIN, RingKeeper};
 use crate::domain::catalog::Catalog;
 use crate::domain::event;
 use crate::domain::membership::{Health, MemberInfo, View};
+use crate::domain::ring::admission;
 use crate::domain::ring::planner::{self, Changes, Copies, Reason, Share};
+use crate::domain::ring::proposal::{Proposal, Turn};
 use crate::domain::ring::record::{TABLES_MAX, Voter};
-use crate::domain::ring::vote::{Answer, Ballot, Election, Question};
+use crate::domain::ring::vote::{Answer, Question};
 use crate::domain::ring::{Member, NodeIndex, RingNumber, RingRecord};
 use crate::rpc::message::catalog::AskVote;
 use crate::rpc::message::ring::{GetMoves, Moves};
@@ -79,6 +81,8 @@ pub struct Plan {
     pub copies: BTreeMap<String, u8>,
     /// Partitions of which all copies are given up.
     pub partitions_lost: u32,
+    /// The voters without which it is decided.
+    absent: Vec<NodeIndex>,
 }
 
 impl RingKeeper {
@@ -90,6 +94,9 @@ impl RingKeeper {
         let view = self.view();
         let asked = &with_replacements(&view, asked);
         let present = view.ring().record();
+        if !asked.without.is_empty() {
+            return self.plan_era(asked);
+        }
         let mut refused = Vec::new();
         let changes = self.changes(asked, present, &mut refused);
         let planned = planner::plan(present, &changes);
@@ -112,10 +119,54 @@ impl RingKeeper {
                     copies: outcome.copies_after(),
                     partitions_lost: planner::only_at(present, &lost)
                         * u32::from(!mutant("plan-hides-lost-partitions")),
+                    absent: Vec::new(),
                 })
             }
             Ok(_) | Err(_) => Err(CommitError::Refused(refused)),
         }
+    }
+
+    /// Plans a new era that admits the nodes which are there, and changes nothing else.
+    fn plan_era(&self, asked: &Asked) -> Result<Plan, CommitError> {
+        let view = self.view();
+        let present = view.ring().record();
+        let mut refused = Vec::new();
+        if *asked != (Asked { without: asked.without.clone(), ..Asked::default() }) {
+            let text = "--without goes alone: commit the other changes after it";
+            refused.push(Code::WITHOUT_ALONE.because(text.to_owned()));
+        }
+        let awaited = self.awaited_members();
+        if awaited.is_empty() {
+            let text = "no node is missing, so admissions need no command: leave out --without";
+            refused.push(Code::NODE_UP.because(text.to_owned()));
+        }
+        let is_there = |name: &&String| !awaited.contains(name) && self.gossip.live(name).is_some();
+        for name in asked.without.iter().filter(is_there) {
+            refused.push(Code::NODE_UP.because(format!("{name} is up: leave it out of --without")));
+        }
+        for name in awaited.iter().filter(|name| !asked.without.contains(name)) {
+            let text = format!("{name} is unavailable: start it, or add it to --without");
+            refused.push(Code::OTHER_NODE_DOWN.because(text));
+        }
+        let absent: Vec<NodeIndex> =
+            asked.without.iter().filter_map(|name| view.ring().index_of(name)).collect();
+        if present.voters.iter().all(|voter| absent.contains(&voter.node)) {
+            refused.push(objection(&view, asked, &Reason::NoVoter));
+        }
+        if !refused.is_empty() {
+            return Err(CommitError::Refused(refused));
+        }
+        let mut record = admission::renewal(present, |name| self.directory_of(name));
+        record.number.era += 1;
+        let outcome = planner::outcome(&record);
+        Ok(Plan {
+            after: present.number,
+            shares: planner::shares(present, &outcome),
+            copies: outcome.copies_after(),
+            record,
+            partitions_lost: 0,
+            absent,
+        })
     }
 
     fn changes(
@@ -232,7 +283,7 @@ impl RingKeeper {
     /// # Errors
     /// [`CommitError`].
     pub async fn commit(&self, plan: Plan) -> Result<(), CommitError> {
-        match self.decide(plan.record, true).await? {
+        match self.decide_without(plan.record, &plan.absent).await? {
             (_, true) => Ok(()),
             (other, false) => Err(CommitError::Outdated(other.number)),
         }
@@ -240,105 +291,78 @@ impl RingKeeper {
 
     /// Has the voters decide the successor of the present ring, and takes it. Returns the record
     /// that was decided, and whether it is this one: another one may have come first.
-    ///
-    /// `may_begin_anew`: the change may [begin anew](crate::domain::ring::vote) where most voters
-    /// have lost their promises.
     pub(super) async fn decide(
         &self,
+        record: RingRecord,
+    ) -> Result<(RingRecord, bool), CommitError> {
+        self.decide_without(record, &[]).await
+    }
+
+    /// [`decide`](Self::decide) for a record that may begin an era without the `absent` voters.
+    async fn decide_without(
+        &self,
         mut record: RingRecord,
-        may_begin_anew: bool,
+        absent: &[NodeIndex],
     ) -> Result<(RingRecord, bool), CommitError> {
         let view = self.view();
-        if record.catalog == *view.ring().catalog() && mutant("ring-change-drops-the-catalog") {
+        let present = view.ring().record();
+        if record.catalog == present.catalog && mutant("ring-change-drops-the-catalog") {
             record.catalog = Catalog::default();
         }
-        let after = view.ring().number();
-        if record.number.number != after.number + 1 {
+        let after = present.number;
+        if record.number.number != after.number + 1 || record.number.era < after.era {
             return Err(CommitError::Outdated(after));
         }
-        let mut voters = view.ring().record().voters.clone();
-        let gives_up = record.number.era > after.era;
-        if gives_up {
-            voters.retain(|voter| record.voters.contains(voter));
+        let mut proposal = Proposal::new(present, record, absent);
+        if self.may_begin_era() {
+            proposal.allow_era(admission::present_voters(present, |name| self.directory_of(name)));
         }
         let mut dice = rng::fork("ballots");
-        let mut round = 0;
-        let mut missing = Vec::new();
-        let mut reached = 0;
-        let mut begins_anew = false;
-        let (mut ballots, began) = (0, time::now());
+        let began = time::now();
+        let mut ballots = 0;
         while ballots < BALLOTS_MAX {
-            let mut is_behind = false;
-            let begin = if gives_up || begins_anew { Election::of_all } else { Election::new };
-            let mut election = begin(voters.len());
-            let ballot = Ballot::new(round + 1, dice.next_u64(), begins_anew);
-            round = ballot.round;
-            let question = Question { after, ballot, record: None };
-            let answers = self.ask(&voters, question).await;
-            reached = answers.len();
-            missing =
-                missing_of(&voters, &answers).map(|node| view.name(node).to_owned()).collect();
-            for (_, answer) in answers {
-                match answer {
-                    Answer::Promised(accepted) => election.promised(accepted),
-                    Answer::Refused(promised) => round = round.max(promised.round),
-                    Answer::OtherRing(number) if number > after => {
-                        return Err(CommitError::Outdated(number));
-                    }
-                    Answer::NoVoter => {
-                        event::VoterLost.note();
-                        election.lost();
-                        reached -= 1;
-                    }
-                    Answer::OtherRing(_) => (reached, is_behind) = (reached - 1, true),
-                    Answer::Accepted => reached -= 1,
-                }
+            let mut turn = Turn::Ask(proposal.begin(dice.next_u64()));
+            while let Turn::Ask(question) = turn {
+                let answers = self.ask(&view, proposal.voters(), question).await;
+                turn = proposal.take(answers);
             }
-            ballots += u32::from(!is_behind || time::now().since(began) >= CATCH_UP_MAX);
-            if may_begin_anew && !begins_anew && missing.is_empty() && election.is_forgotten() {
-                tracing::warn!("most voters have new data folders: the change begins a new era");
-                event::EraBegun.note();
-                begins_anew = true;
-                record.number.era += 1;
-                // They vote by their names, until a later record names their folders.
-                for voter in &mut record.voters {
-                    let name = &record.members[usize::from(voter.node.0)].name;
-                    let present = self.gossip.live(name).map(|info| info.node);
-                    voter.folder = voter.folder.filter(|folder| Some(*folder) == present);
+            match turn {
+                Turn::Decided(decided) => {
+                    let round = u64::from(proposal.round());
+                    event::RingDecided { ring: decided.number, round }.note();
+                    event::VotesCounted { after, voters: proposal.voters().len() }.note();
+                    let is_own = decided == *proposal.record();
+                    self.adopt_as(decided.clone(), is_own).await?;
+                    return Ok((decided, is_own));
                 }
-                continue;
-            }
-            if let Some(proposal) = election.proposal(&record) {
-                let question = Question { after, ballot, record: Some(proposal.clone()) };
-                let mut is_decided = false;
-                for (_, answer) in self.ask(&voters, question).await {
-                    match answer {
-                        Answer::Accepted => is_decided |= election.accepted(),
-                        Answer::Refused(promised) => round = round.max(promised.round),
-                        Answer::Promised(_) | Answer::OtherRing(_) | Answer::NoVoter => {}
-                    }
+                Turn::Outdated(number) => return Err(CommitError::Outdated(number)),
+                Turn::NoMajority => break,
+                Turn::BeginsEra => {
+                    tracing::warn!(
+                        "most voters have new or old data directories: a new era begins"
+                    );
+                    event::EraBegun.note();
+                    continue;
                 }
-                if is_decided {
-                    event::RingDecided { ring: proposal.number, round: u64::from(round) }.note();
-                    event::VotesCounted { after, voters: voters.len() }.note();
-                    let is_own = proposal == record;
-                    self.adopt(proposal.clone()).await?;
-                    return Ok((proposal, is_own));
-                }
-            } else if reached < election.needed() && missing.len() > voters.len() / 2 {
-                break;
+                Turn::VoterIsBehind if time::now().since(began) < CATCH_UP_MAX => {}
+                Turn::VoterIsBehind | Turn::Failed | Turn::Ask(_) => ballots += 1,
             }
             // Two proposers that go on at once could stop each other for ever.
             let pause = Duration::from_millis(dice.random_range(1..=BALLOT_PAUSE_MS));
             time::sleep(pause).await;
         }
-        let needed = if gives_up { voters.len() } else { voters.len() / 2 + 1 };
-        Err(CommitError::NoMajority { needed, reached, missing })
+        let missing = proposal.missing().iter().map(|node| view.name(*node).to_owned()).collect();
+        let needed = proposal.needed();
+        Err(CommitError::NoMajority { needed, reached: proposal.reached(), missing })
     }
 
-    /// Asks all voters. Those that do not answer are missing in the result.
-    async fn ask(&self, voters: &[Voter], question: Question) -> Vec<(NodeIndex, Answer)> {
-        let view = &self.view();
+    /// Asks all `voters` of the ring of `view`. Those that do not answer are missing in the result.
+    async fn ask(
+        &self,
+        view: &crate::service::cluster::View,
+        voters: &[NodeIndex],
+        question: Question,
+    ) -> Vec<(NodeIndex, Answer)> {
         let request = &AskVote(question);
         let ask = |node| async move {
             if view.peer(node).is_none() {
@@ -346,11 +370,14 @@ impl RingKeeper {
             }
             calls::call_member(view, node, 0, ANSWER_WITHIN, request).await.ok()
         };
-        let answers = calls::all(voters.iter().map(|voter| ask(voter.node)).collect()).await;
-        let named =
-            voters.iter().zip(answers).filter_map(|(voter, answer)| Some((voter.node, answer?)));
-        let mut answers: Vec<_> = named.collect();
-        answers.sort_by_key(|(node, ..)| *node);
+        let responses = calls::all(voters.iter().map(|node| ask(*node)).collect()).await;
+        let mut answers = Vec::new();
+        for (node, response) in voters.iter().zip(responses) {
+            if response == Some(Answer::NoVoter) {
+                event::VoterLost.note();
+            }
+            answers.extend(response.map(|answer| (*node, answer)));
+        }
         answers
     }
 
@@ -370,15 +397,14 @@ impl RingKeeper {
             if let Some((record, since)) = &undecided
                 && time::now().since(*since) >= UNDECIDED_MAX
             {
-                let anew = self.may_begin_anew();
-                let ended = self.decide(record.clone(), anew).await;
+                let ended = self.decide(record.clone()).await;
                 tracing::debug!(is_decided = ended.is_ok(), "ended the vote of another node");
                 continue;
             }
             if self.is_first_voter()
                 && let Some(next) = self.next_step().await
             {
-                match self.decide(next, self.may_begin_anew()).await {
+                match self.decide(next).await {
                     Ok((record, _)) if !record.is_closed() => {
                         event::ResizeStep {
                             ring: record.number,
@@ -397,18 +423,15 @@ impl RingKeeper {
         }
     }
 
-    /// True if a step that no operator has asked for may begin a new era. That outranks all rings
-    /// that the voters have forgotten, so no member may have one: none is heard to, and none is
-    /// away that may have joined since.
-    pub(super) fn may_begin_anew(&self) -> bool {
-        let view = self.view();
-        let may_have_joined = self.gossip.members().iter().any(|member| {
-            let is_spare =
-                member.info.vnodes > 0 && view.ring().index_of(&member.info.name).is_none();
-            is_spare && member.health != Health::Up
-        });
-        !may_have_joined
-            && self.gossip.newest_ring().is_none_or(|(newest, _)| newest <= view.ring().number())
+    /// True if a proposal may begin a new era by itself. That outranks all rings that the voters
+    /// have forgotten, so no member may have one: none is heard to, and none is away that could.
+    /// An old directory does not know the nodes that joined later, so they get time to call.
+    fn may_begin_era(&self) -> bool {
+        let own = self.view().ring().number();
+        let newest = self.gossip.newest_ring().filter(|(_, at)| self.gossip.live(at).is_some());
+        self.gossip.has_listened()
+            && self.awaited_members().is_empty()
+            && newest.is_none_or(|(newest, _)| newest <= own)
             && !mutant("restored-voters-never-close-the-ring")
     }
 
@@ -445,9 +468,11 @@ impl RingKeeper {
                 return None;
             }
         }
-        let folder = |name: &str| self.gossip.live(name).map(|info| info.node);
         let voters = owners.iter().map(|name| {
-            Some(Voter { node: view.ring().index_of(name)?, folder: Some(folder(name)?) })
+            Some(Voter {
+                node: view.ring().index_of(name)?,
+                folder: Some(self.directory_of(name)?),
+            })
         });
         Some(planner::next_step(present, voters.collect::<Option<_>>()?))
     }
@@ -533,12 +558,4 @@ fn member(info: &MemberInfo) -> Member {
         datacenter: info.datacenter.to_string(),
         vnodes: info.vnodes,
     }
-}
-
-fn missing_of<'a>(
-    voters: &'a [Voter],
-    answers: &'a [(NodeIndex, Answer)],
-) -> impl Iterator<Item = NodeIndex> + 'a {
-    let has_answered = |node: &NodeIndex| answers.iter().any(|(from, ..)| from == node);
-    voters.iter().map(|voter| voter.node).filter(move |node| !has_answered(node))
 }

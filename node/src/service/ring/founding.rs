@@ -3,16 +3,12 @@
 //! ```text
 //! the data folder knows a ring       that one; gossip brings a later one
 //! another member has a ring          its ring
-//! the file lists all members         the first ring follows from the list, once all have
-//!                                    responded or a second has passed
-//! the file lists founders            the first founder by name builds the ring, once all were
-//!                                    heard of and none has one; the others get it from there
-//! the file lists neither             the node waits until it hears of a member that has a ring
+//! the file lists founders            the first founder builds the ring, and the others fetch it
+//! the file lists none                the node waits until it hears of a member that has a ring
 //! ```
 //!
-//! One node builds the first ring, so there is one. Founders tell their zones and vnodes
-//! themselves, and may tell others later. The ring keeps the first ones; `starling cluster` changes
-//! them.
+//! Founders tell their zones and vnodes themselves, and may tell others later. The ring keeps the
+//! first ones; `starling cluster` changes them. A list of `members` names them in the file.
 
 use std::time::Duration;
 
@@ -23,6 +19,8 @@ use crate::config::{self, Config};
 use crate::domain::event;
 use crate::domain::membership::MemberInfo;
 use crate::domain::recovery::Evidence;
+use crate::domain::ring::admission::{self, Admission, Seat};
+use crate::domain::ring::founding::builds_first_ring;
 use crate::domain::ring::handover::Role;
 use crate::domain::ring::vote::Acceptor;
 use crate::domain::ring::{Member, Ring, RingError, RingNumber, RingRecord};
@@ -79,7 +77,7 @@ pub(crate) async fn recorded_ring(config: &Config) -> Result<Option<RingState>, 
     let Some(recorded) = recorded else { return Ok(None) };
     let record = &recorded.record;
     let mut changes = Vec::new();
-    let founders = founders(config);
+    let founders = config.founder_names();
     if !founders.is_empty() && founders != record.founders {
         let setting = if config.members.is_empty() { "founders" } else { "members" };
         let (was, is) = (record.founders.join(", "), founders.join(", "));
@@ -109,15 +107,6 @@ pub(crate) async fn recorded_ring(config: &Config) -> Result<Option<RingState>, 
     Err(FoundingError::OtherRing { folder, changes: changes.join(". ") })
 }
 
-/// Names of the nodes that begin the cluster, sorted. Empty: this node joins one that exists.
-fn founders(config: &Config) -> Vec<String> {
-    let listed = config.members.iter().filter(|member| member.vnodes > 0);
-    let mut names: Vec<String> = listed.map(|member| member.name.clone()).collect();
-    names.extend(config.founders.iter().cloned());
-    names.sort();
-    names
-}
-
 /// Finds the ring, and what this node holds of it. Records both in the data folder.
 ///
 /// # Errors
@@ -130,6 +119,9 @@ pub(crate) async fn find_ring(
     recorded: Option<RingState>,
 ) -> Result<RingState, FoundingError> {
     let folder = engine.identity().node;
+    let has_data = engine.stats().keys > 0;
+    // Data without a ring file may be from a directory that earlier rings name.
+    let has_new_id = recorded.is_some() || !has_data;
     let (record, before) = match recorded {
         Some(state) if state.folder == folder => return review(config, engine, state).await,
         // The folder is an older copy. Others may have a later ring, and hold what it held.
@@ -143,8 +135,13 @@ pub(crate) async fn find_ring(
         }
     };
     let ring = Ring::new(record);
-    let before = (engine.stats().keys > 0).then_some(&before[..]);
-    let holdings = first_holdings(&ring, ring.index_of(&config.node), before);
+    let me = ring.index_of(&config.node);
+    let mut holdings = first_holdings(&ring, me, has_data.then_some(&before[..]));
+    let awaited =
+        if has_new_id { Admission::AwaitedWithNewId } else { Admission::AwaitedWithOldId };
+    let seat = Seat { node: me, directory: folder, admission: awaited };
+    let admission = seat.begin(ring.record(), &mut holdings);
+    engine.set_admission(admission).await.map_err(FoundingError::Write)?;
     let acceptor = Acceptor::default();
     let state = RingState { folder, record: ring.record().clone(), acceptor, holdings };
     ring_file::save(&config.data, &state).await.map_err(FoundingError::Write)?;
@@ -185,42 +182,35 @@ async fn first_ring(
     gossip: &Gossip,
     peers: &Peers,
 ) -> Result<RingRecord, FoundingError> {
-    let listed: Vec<Member> = config.members.iter().map(listed).collect();
-    let n = usize::from(config.replication.n);
-    let mut founders = config.founders.clone();
-    founders.sort();
-    let found = |members: &[Member]| {
-        let ring = Ring::build(members, config.ring.partitions, n)?;
-        event::FirstRingBuilt.note();
-        Ok(ring.record().clone())
-    };
+    let founders = config.founder_names();
+    let others: Vec<&str> =
+        founders.iter().map(String::as_str).filter(|name| *name != config.node).collect();
     loop {
-        // With a list of members, every node builds the same first ring.
-        let known = if listed.is_empty() { RingNumber::default() } else { RingNumber::FIRST };
-        if let Some(record) = newer_ring(gossip, peers, known).await {
+        if let Some(record) = newer_ring(gossip, peers, RingNumber::default()).await {
             return Ok(record);
         }
-        if !listed.is_empty() {
-            let names = listed.iter().map(|member| member.name.as_str());
-            let others: Vec<&str> = names.filter(|name| *name != config.node).collect();
-            if !gossip.awaits_rings(&others) {
-                return found(&listed);
-            }
-            gossip.ask_for_ring(&others).await;
+        if builds_first_ring(&config.node, &founders, |name| gossip.has_no_ring(name)) {
+            return build(config, &gossip.heard(&founders).await);
         }
-        let is_first = founders.first() == Some(&config.node);
-        let others: Vec<&str> =
-            founders.iter().map(String::as_str).filter(|name| *name != config.node).collect();
-        if is_first && gossip.missing(&founders).is_empty() {
-            if gossip.have_no_ring(&others) {
-                let heard = gossip.heard(&founders).await;
-                let members: Vec<Member> = heard.iter().map(founder).collect();
-                return found(&members);
-            }
+        if founders.first() == Some(&config.node) {
             gossip.ask_for_ring(&others).await;
         }
         time::sleep(LOOK_EVERY).await;
     }
+}
+
+/// Builds the first ring. `founders`: what each tells about itself.
+fn build(config: &Config, founders: &[MemberInfo]) -> Result<RingRecord, FoundingError> {
+    let members: Vec<Member> = if config.members.is_empty() {
+        founders.iter().map(founder).collect()
+    } else {
+        config.members.iter().map(listed).collect()
+    };
+    let ring = Ring::build(&members, config.ring.partitions, usize::from(config.replication.n))?;
+    let directory = |name: &str| Some(founders.iter().find(|info| *info.name == *name)?.node);
+    let voters = admission::present_voters(ring.record(), directory);
+    event::FirstRingBuilt.note();
+    Ok(RingRecord { voters, ..ring.record().clone() })
 }
 
 /// Gets a ring later than `known` from a member that has the newest one, and waits for one that is

@@ -12,7 +12,7 @@
 //! |---|---|
 //! | `mod` | the ring file, and the answers to other nodes |
 //! | `following` | gets newer rings from the members that have them |
-//! | `forks` | replaces two different rings that have one number |
+//! | `admission` | proposes the ring that lets a new or old directory serve |
 //! | `autojoin` | a new node that asks for data by itself |
 //! | `condition` | what nodes tell of their disks, and whether they are about to stop |
 //! | `outdated` | what an older copy of the folder must stop serving |
@@ -30,13 +30,13 @@
 //! [`domain::ring`](crate::domain::ring) decides who holds what, and why no write is missed. All
 //! changes of the file go through one lock, and each is durable before the node acts on it.
 
+mod admission;
 mod autojoin;
 pub(crate) mod buckets;
 pub mod commit;
 pub(crate) mod condition;
 mod fencing;
 pub(super) mod following;
-mod forks;
 pub mod founding;
 mod may_stop;
 pub(crate) mod objection;
@@ -65,6 +65,7 @@ use super::replica::Replica;
 use crate::domain::event;
 use crate::domain::recovery::{Duty, Placement};
 use crate::domain::refusal::Refusal;
+use crate::domain::ring::admission::{Admission, Seat};
 use crate::domain::ring::handover::{Holding, Receiver, Role, Verdict};
 use crate::domain::ring::vote::{self, Acceptor};
 use crate::domain::ring::{NodeIndex, PartitionId, ReplicaId, Ring, RingRecord};
@@ -94,8 +95,6 @@ pub struct RingKeeper {
     /// False once this process must not join by itself. Held while it asks to join.
     may_join: Mutex<bool>,
     is_stopping: AtomicBool,
-    /// See [`confirm_ring`](Self::confirm_ring).
-    is_ring_confirmed: AtomicBool,
     generation: OnceLock<Arc<Generation>>,
 }
 
@@ -120,7 +119,6 @@ impl RingKeeper {
             given_up: tokio::sync::Notify::new(),
             may_join: Mutex::new(true),
             is_stopping: AtomicBool::new(false),
-            is_ring_confirmed: AtomicBool::new(false),
             generation: OnceLock::new(),
         }
     }
@@ -145,9 +143,15 @@ impl RingKeeper {
     /// The disk's error. The node goes on with the ring that it has. If the new one has removed it,
     /// it serves no replica.
     pub async fn adopt(&self, record: RingRecord) -> io::Result<()> {
+        self.adopt_as(record, false).await
+    }
+
+    /// [`adopt`](Self::adopt). `is_own`: this process has proposed the ring.
+    async fn adopt_as(&self, record: RingRecord, is_own: bool) -> io::Result<()> {
         let mut acceptor = self.acceptor.lock().await;
         if record.number <= self.cluster.view().ring().number() {
-            return Ok(());
+            // It may have come from a voter before its last accept did.
+            return if is_own { self.admit().await } else { Ok(()) };
         }
         let known = self.cluster.view().ring().number();
         let ring = Ring::new(record);
@@ -198,8 +202,11 @@ impl RingKeeper {
             }
         }
         let claimed = (0..).zip(holdings.clone());
-        let may_be_late = self.may_ring_be_late(&ring, &acceptor);
-        let outdated = Outdated::find(engine, (&ring, me), claimed, may_be_late).await?;
+        let has_lost_a_vote =
+            acceptor.rules_out(ring.number(), view.ring().record(), self.seat(&view));
+        let outdated = Outdated::find(engine, (&ring, me), claimed, has_lost_a_vote).await?;
+        let seat = Seat { node: me, ..self.seat(&view) };
+        let is_admitted = seat.is_admitted_by(ring.record(), known, &acceptor, is_own);
         for (partition, holding) in (0..).zip(&mut holdings) {
             outdated.apply(partition, holding);
         }
@@ -222,6 +229,20 @@ impl RingKeeper {
         self.cluster.set_ring(ring);
         self.gossip.tell_health();
         self.gossip.set_ring(number);
+        if is_admitted { self.admit().await } else { Ok(()) }
+    }
+
+    /// Notes that the present ring has admitted this directory. The caller holds the lock.
+    async fn admit(&self) -> io::Result<()> {
+        let engine = self.replica.engine();
+        if engine.admission() == Admission::Granted {
+            return Ok(());
+        }
+        engine.set_admission(Admission::Granted).await?;
+        let number = self.view().ring().number();
+        event::Admitted { ring: number }.note();
+        tracing::info!(%number, "the ring has admitted the data directory");
+        self.cluster.note_change();
         Ok(())
     }
 
@@ -317,34 +338,22 @@ impl RingKeeper {
             RingRequest::WasTaken(WasTaken { token, partition }) => {
                 let _unchanged = self.acceptor.lock().await;
                 let outcome = self.replica.partitions().holding(partition).outcome(token);
-                let folder = self.replica.engine().identity().node;
+                let engine = self.replica.engine();
+                let folder = engine.id_for_givers();
                 RingReply::Outcome(TakenBy { folder, outcome })
             }
             RingRequest::GetMoves(_) => RingReply::Moves(self.moves()),
         })
     }
 
-    /// [Votes](Self::vote) on a proposal of the member called `from`.
-    pub(super) async fn vote_for(
-        &self,
-        from: &str,
-        question: vote::Question,
-    ) -> Result<vote::Answer, Refusal> {
-        if question.after > self.cluster.view().ring().number() {
-            self.cluster.note_newer_ring(from);
-        }
-        self.vote(question).await
-    }
-
     /// Votes on the next ring. The vote is durable when this returns.
-    async fn vote(&self, question: vote::Question) -> Result<vote::Answer, Refusal> {
+    pub(super) async fn vote(&self, question: vote::Question) -> Result<vote::Answer, Refusal> {
         let mut acceptor = self.acceptor.lock().await;
         event::VoteAsked.note();
         let after_ring = question.after.word();
         let view = self.cluster.view();
-        let me = (view.me(), self.replica.engine().identity().node);
         let mut after = acceptor.clone();
-        let answer = after.answer(question, view.ring().record(), me);
+        let answer = after.answer(question, view.ring().record(), self.seat(&view));
         if after != *acceptor && !mutant("voter-forgets-its-vote") {
             self.save(&after, &BTreeMap::new()).await.map_err(cannot_write)?;
             *acceptor = after;
@@ -366,7 +375,6 @@ impl RingKeeper {
         let ring = view.ring();
         let partitions = self.replica.partitions();
         if request.ring > ring.number() {
-            self.cluster.note_newer_ring(by);
             return Ok(vec![Verdict::Busy; request.wants.len()]);
         }
         let Some(node) = ring.index_of(by).filter(|_| request.ring == ring.number()) else {
@@ -511,6 +519,13 @@ fn cannot_write(error: io::Error) -> Refusal {
 pub fn wanted(ring: &Ring, me: Option<NodeIndex>, partition: u32) -> Option<ReplicaId> {
     let homes = ring.homes(PartitionId(partition));
     homes.iter().find(|home| Some(home.node) == me).map(|home| home.replica)
+}
+
+/// The same, if no other node may hold that replica.
+pub fn wanted_only_here(ring: &Ring, me: Option<NodeIndex>, partition: u32) -> Option<ReplicaId> {
+    let replica = wanted(ring, me, partition)?;
+    let placement = Placement::among(&ring.candidates(PartitionId(partition), replica), me);
+    (placement == Placement::Here && !mutant("old-data-waits-for-its-own-node")).then_some(replica)
 }
 
 /// What the node `me` holds of each partition when its folder does not say so. `before`: what it

@@ -35,6 +35,7 @@ impl Code {
     pub(super) const NODE_UNKNOWN: Self = Self("node-unknown");
     pub(super) const NODE_DOWN: Self = Self("node-down");
     pub(super) const NODE_UP: Self = Self("node-up");
+    pub(super) const WITHOUT_ALONE: Self = Self("without-with-other-changes");
     pub(super) const OTHER_NODE_DOWN: Self = Self("other-node-down");
 
     pub(super) fn of(reason: &Reason) -> Self {

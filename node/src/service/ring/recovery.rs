@@ -11,7 +11,8 @@
 //! | a replica that has moved | [`ring`](super), with each ring |
 //!
 //! The node runs the steps before it serves, and then whenever there is new evidence. After them,
-//! anti-entropy verifies what the node holds, and the ring's worker hands the rest off.
+//! a ring [admits](super::admission) the directory, anti-entropy verifies what the node holds, and
+//! the ring's worker hands the rest off.
 
 use std::future;
 use std::io;
@@ -23,6 +24,7 @@ use futures_util::FutureExt;
 use super::RingKeeper;
 use crate::domain::event;
 use crate::domain::recovery::{DirectoryState, Evidence, Findings, STEPS, Step};
+use crate::domain::ring::admission::Admission;
 use crate::rpc::identity::LocalInfo;
 use crate::rpc::message::{Ping, RequestHead};
 use crate::runtime::{mutant, time};
@@ -72,6 +74,10 @@ impl Recovery {
                 self.run(step, findings).await?;
             }
             self.engine.change_directory(|state| state.after_steps(findings));
+            if let Stage::Serving(keeper, _) = &self.stage {
+                // The node can ask for its admission now.
+                keeper.cluster.note_change();
+            }
             self.engine.save_directory().await?;
         }
         Ok(())
@@ -83,9 +89,13 @@ impl Recovery {
             (Step::Distrust, _) if mutant("older-folder-is-trusted") => {}
             (Step::Distrust, _) => engine.unverify_all().await.map_err(io::Error::other)?,
             (Step::RetireHints, _) => engine.retire_hints(findings.hints_through_ms).await?,
-            (Step::Review, Stage::Serving(keeper, _)) => keeper.review_all().await?,
-            // Each start reviews the replicas before it serves them.
-            (Step::Review, Stage::Starting) => {}
+            (Step::Review, _) => {
+                engine.set_admission(Admission::AwaitedWithOldId).await?;
+                // Each start reviews the replicas before it serves them.
+                if let Stage::Serving(keeper, _) = stage {
+                    keeper.review_all().await?;
+                }
+            }
             (Step::Supersede, _) if findings.generation == 0 => {}
             // Under the old id the node would mint dots that exist already.
             (Step::Supersede, Stage::Starting) => {
@@ -110,11 +120,13 @@ impl Recovery {
     /// further. A node that is away says so when it is back.
     pub(crate) async fn ask_witnesses(&self) {
         let Stage::Serving(keeper, local) = &self.stage else { return };
+        let view = keeper.view();
+        let has_keys = view.is_owner() || keeper.replica().partitions().all_held().next().is_some();
         // No peer knows a directory that this process has made.
-        if local.sighting().generation == 1 || mutant("start-asks-no-witness") {
+        let is_new = local.sighting().generation == 1;
+        if !has_keys || is_new || mutant("start-asks-no-witness") {
             return;
         }
-        let view = keeper.view();
         let head = RequestHead { request_id: 0, deadline: time::now() + WITNESSES_WITHIN };
         let mut pings = Vec::new();
         for node in view.owners() {
@@ -174,7 +186,6 @@ impl Recovery {
     fn end_if_settled(&self) {
         if let Stage::Serving(keeper, _) = &self.stage
             && self.engine.directory() == DirectoryState::Recovering
-            && keeper.confirm_ring()
             && keeper.replica().is_settled()
         {
             event::RecoveryEnded.note();

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::transfer::{BATCH, Mover};
-use super::{cannot_write, range_of, wanted};
+use super::{cannot_write, range_of, wanted, wanted_only_here};
 use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::knob;
 use crate::domain::recovery::Duty;
 use crate::domain::refusal::Refusal;
-use crate::domain::ring::handover::Role;
+use crate::domain::ring::handover::{Holding, Role};
 use crate::domain::ring::{NodeIndex, PartitionId};
 use crate::runtime::mutant;
 use crate::runtime::time::{self, Instant};
@@ -35,13 +35,15 @@ struct Patience {
     deadline: Instant,
     /// The storage nodes that were away when it began.
     away: Vec<NodeIndex>,
+    /// False if this node awaited its admission then. The others may do so too, and take nothing.
+    is_admitted: bool,
 }
 
 impl Patience {
-    fn begin(view: &View) -> Self {
+    fn begin(view: &View, is_admitted: bool) -> Self {
         let mut away = view.owners();
         away.retain(|node| !view.is_live(*node));
-        Self { deadline: time::now() + HAND_OFF_WITHIN, away }
+        Self { deadline: time::now() + HAND_OFF_WITHIN, away, is_admitted }
     }
 
     /// True if all nodes that may hold `partition` were live at the beginning, and are now.
@@ -131,12 +133,17 @@ impl Mover {
         if !engine.drop_written_since().await {
             return Ok(());
         }
-        let (patience, damages) = (Patience::begin(&view), engine.damages());
+        let patience = Patience::begin(&view, !self.keeper.awaits_admission());
+        let damages = engine.damages();
         let mut removed = Vec::new();
         for partition in partitions {
             event::PartitionRemoval { partition: *partition }.note();
             let range = range_of(view.ring(), *partition);
             let may_discard = replica.state_of(*partition).may(Duty::Discard);
+            if !may_discard && self.keep_if_wanted(*partition).await? {
+                event::PartitionHandedOff { partition: *partition }.note();
+                continue;
+            }
             engine.unverify(range, false).await?;
             if !may_discard {
                 if !self.hand_off(*partition, &patience).await? {
@@ -179,6 +186,20 @@ impl Mover {
         cleared.await.map_err(cannot_write)
     }
 
+    /// Keeps the old data of `partition` as an unverified copy, if this node is its home replica by
+    /// now. False: it is not, or another node may still hold that replica.
+    async fn keep_if_wanted(&self, partition: u32) -> Result<bool, Refusal> {
+        let keeper = &self.keeper;
+        let acceptor = keeper.acceptor.lock().await;
+        let view = keeper.view();
+        let Some(replica) = wanted_only_here(view.ring(), view.me(), partition) else {
+            return Ok(false);
+        };
+        let reclaim = |_, holding: &mut Holding| holding.reclaim(replica);
+        keeper.change_locked(&acceptor, &[partition], reclaim).await.map_err(cannot_write)?;
+        Ok(true)
+    }
+
     /// Offers all data of `partition` to its home replicas. False if it must stay for another try.
     ///
     /// If this node is to receive the partition, the others may wait for it to clear the place. So
@@ -197,6 +218,8 @@ impl Mover {
             }
             let view = self.keeper.view();
             let may_block_others = wanted(view.ring(), view.me(), partition).is_some()
+                && wanted_only_here(view.ring(), view.me(), partition).is_none()
+                && patience.is_admitted
                 && patience.has_reached_all(&view, PartitionId(partition));
             if !may_block_others && !mutant("hand-off-gives-up") {
                 return Ok(false);

@@ -24,7 +24,7 @@ use super::fencing::Fencing;
 use super::{ANSWER_WITHIN, RingKeeper, range_of};
 use crate::domain::event;
 use crate::domain::knob;
-use crate::domain::ring::handover::{Outcome, Role, Verdict};
+use crate::domain::ring::handover::{Holding, Outcome, Role, Verdict};
 use crate::domain::ring::{NodeIndex, PartitionId, RingNumber};
 use crate::rpc::CallError;
 use crate::rpc::message::Call;
@@ -32,7 +32,7 @@ use crate::rpc::message::register::GetStanding;
 use crate::rpc::message::ring::{PARTITIONS_MAX, TakeOver, Taken, TakenBy, Want, WasTaken};
 use crate::runtime::sync::lock;
 use crate::runtime::time::Instant;
-use crate::runtime::{rng, time};
+use crate::runtime::{mutant, rng, time};
 use crate::service::base::governor::Governor;
 use crate::service::base::worker::{Progress, Status, Tasks, Worker, listed};
 use crate::service::cluster::calls;
@@ -70,6 +70,15 @@ struct NotHolders {
     nodes: BTreeMap<u32, BTreeSet<NodeIndex>>,
 }
 
+impl NotHolders {
+    /// Forgets what nodes have said under another ring than `ring`.
+    fn follow(&mut self, ring: RingNumber) {
+        if self.ring != ring {
+            *self = Self { ring, nodes: BTreeMap::new() };
+        }
+    }
+}
+
 /// Whether clients' writes of a partition wait while its last writes are copied.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pause {
@@ -97,7 +106,7 @@ impl Transfer {
         });
         tasks.spawn(keeper.clone().follow_rings());
         tasks.spawn(keeper.clone().close_rings());
-        tasks.spawn(keeper.clone().end_forks());
+        tasks.spawn(keeper.clone().seek_admission());
         if let Some(quiet) = autojoin {
             tasks.spawn(keeper.clone().join_when_quiet(quiet));
         }
@@ -180,15 +189,18 @@ impl Mover {
         }
     }
 
-    /// Asks whether other nodes hold what this one held when its folder was copied. Goes on to hold
-    /// what none does. False: there is no such partition.
+    /// Asks whether other nodes hold what this one claims from an empty or old directory. Goes on
+    /// to hold what none does. False: there is no such partition, or the directory has to wait.
     async fn recover(&self, not_holders: &mut NotHolders) -> bool {
         let keeper = &self.keeper;
+        if keeper.awaits_admission() {
+            return false;
+        }
         let view = keeper.view();
         let ring = view.ring();
+        not_holders.follow(ring.number());
         let partitions = keeper.replica.partitions();
-        let recovering: Vec<u32> =
-            partitions.having(|holding| holding.role == Role::Recovering).collect();
+        let recovering: Vec<u32> = partitions.all_claimed().collect();
         let mut questions: BTreeMap<NodeIndex, Vec<Want>> = BTreeMap::new();
         let mut orphans = Vec::new();
         for partition in &recovering {
@@ -208,9 +220,9 @@ impl Mover {
             }
         }
         if !orphans.is_empty() {
-            self.take_orphans(&orphans).await;
+            self.take_orphans(&orphans, ring.number()).await;
         }
-        let folder = keeper.replica.engine().identity().node;
+        let folder = keeper.replica.engine().id_for_givers();
         for (other, wants) in questions {
             for wants in wants.chunks(PARTITIONS_MAX) {
                 let wants = wants.to_vec();
@@ -241,8 +253,9 @@ impl Mover {
         let view = self.keeper.view();
         let ring = view.ring();
         self.fencing.observe(ring.record());
-        if not_holders.ring != ring.number() {
-            *not_holders = NotHolders { ring: ring.number(), nodes: BTreeMap::new() };
+        not_holders.follow(ring.number());
+        if self.keeper.awaits_admission() && !mutant("unadmitted-directory-takes-over") {
+            return BTreeMap::new();
         }
         let partitions = self.keeper.replica.partitions();
         let receiving = partitions.having(|holding| matches!(holding.role, Role::Receiving { .. }));
@@ -264,34 +277,40 @@ impl Mover {
                 None => orphans.push(partition),
             }
         }
-        if !orphans.is_empty()
-            && self.fencing.is_complete(&self.keeper).await
-            && self.keeper.view().ring().number() == ring.number()
-        {
-            self.take_orphans(&orphans).await;
+        if !orphans.is_empty() && self.take_orphans(&orphans, ring.number()).await {
+            let count = orphans.len();
+            if ring.record().is_filling() {
+                tracing::info!(count, "holds new copies of partitions, and fills them");
+            } else {
+                tracing::warn!(
+                    count,
+                    "took partitions that no node held: their node lost its disk"
+                );
+            }
         }
         sources
     }
 
     /// Becomes the holder of partitions that no other node holds: their holder has lost its disk.
     /// The copies are unverified, and anti-entropy compares them with the other replicas.
-    async fn take_orphans(&self, partitions: &[u32]) {
-        match self.keeper.change(partitions, |_, holding| holding.take_orphan()).await {
-            Ok(()) => {
-                event::OrphansTaken { partitions: partitions.len() }.note();
-                self.note_held(partitions);
-                let count = partitions.len();
-                if self.keeper.view().ring().record().is_filling() {
-                    tracing::info!(count, "holds new copies of partitions, and fills them");
-                } else {
-                    tracing::warn!(
-                        count,
-                        "took partitions that no node held: their node lost its disk"
-                    );
-                }
-            }
-            Err(error) => tracing::warn!(%error, "cannot write the ring file: trying again"),
+    /// That is known under `ring`. False: it has taken none.
+    async fn take_orphans(&self, partitions: &[u32], ring: RingNumber) -> bool {
+        let keeper = &self.keeper;
+        if keeper.awaits_admission() || !self.fencing.is_complete(keeper).await {
+            return false;
         }
+        let acceptor = keeper.acceptor.lock().await;
+        if keeper.view().ring().number() != ring || keeper.awaits_admission() {
+            return false;
+        }
+        let take = |_, holding: &mut Holding| holding.take_orphan();
+        if let Err(error) = keeper.change_locked(&acceptor, partitions, take).await {
+            tracing::warn!(%error, "cannot write the ring file: trying again");
+            return false;
+        }
+        event::OrphansTaken { partitions: partitions.len() }.note();
+        self.note_held(partitions);
+        true
     }
 
     /// Copies `partitions` from the node `from`, and takes them over. Where clients wrote
@@ -331,8 +350,7 @@ impl Mover {
         // The log gives exchanged objects time, unless a caller waits.
         let trust = engine.promise(event::Promise::TAKE_OVER);
         let _waits = engine.barrier();
-        let is_synced =
-            crate::runtime::mutant("take-over-is-not-synced") || engine.synced().await.is_ok();
+        let is_synced = mutant("take-over-is-not-synced") || engine.synced().await.is_ok();
         if !is_synced || keeper.view().ring().number() != view.ring().number() {
             return differing;
         }
@@ -350,7 +368,7 @@ impl Mover {
                 }
             });
         }
-        let (ring, folder) = (view.ring().number(), engine.identity().node);
+        let (ring, folder) = (view.ring().number(), engine.id_for_givers());
         let pause_writes = pause == Pause::Asked;
         let request = TakeOver { ring, folder, token, pause_writes, wants: wants.clone() };
         let mut given = Vec::new();

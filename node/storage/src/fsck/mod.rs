@@ -321,7 +321,13 @@ fn unlisted(dir: &Path, files: &Files, state: &State, report: &mut Report) {
 
 /// Notes temporary files that a crash left.
 fn note_temporary_files(entries: &[DirEntry], report: &mut Report) {
-    let names = [identity::TEMP, identity::MARKER_TEMP, ring_file::TEMP, crate::recovery::TEMP];
+    let names = [
+        identity::TEMP,
+        identity::MARKER_TEMP,
+        ring_file::TEMP,
+        crate::recovery::TEMP,
+        crate::admission::TEMP,
+    ];
     let temporary = |name: &str| names.contains(&name);
     for entry in entries {
         if !entry.is_dir && temporary(&entry.name) {

@@ -32,7 +32,7 @@ impl Cluster {
             Member::new(&format!("n{}", at + 1), rpc.to_string(), http.to_string())
         };
         let members: Vec<Member> = addresses.iter().enumerate().map(member).collect();
-        let mut nodes = Vec::new();
+        let mut starts = Vec::new();
         for (at, (rpc, http)) in addresses.iter().enumerate() {
             let mut config = Config::new("test", &format!("n{}", at + 1), members.clone());
             config.data = folder.path().join(format!("n{}", at + 1));
@@ -46,8 +46,10 @@ impl Cluster {
             config.timeouts.body_read_ms = 600_000;
             config.timeouts.idle_ms = 600_000;
             adjust(&mut config);
-            nodes.push(Node::start(config).await.unwrap());
+            starts.push(Node::start(config));
         }
+        // The first ring needs all of them.
+        let nodes = futures_util::future::try_join_all(starts).await.unwrap();
         let addresses = addresses.iter().map(|(_, http)| *http).collect();
         let cluster = Self { nodes, addresses, _folder: folder };
         cluster.wait_until_ready().await;

@@ -3,6 +3,7 @@
 //! ```text
 //! outages begin, all other faults end
 //!   the core recovers, and marks the other nodes down
+//!   an operator goes on without them, if a node of the core is not admitted
 //!   each of its nodes serves requests whose quorums are in the core
 //!   planted hints are delivered, planted writes are repaired, all keys converge
 //!   with a contract: it acks writes for the other nodes, and keeps hints
@@ -35,6 +36,7 @@ use self::goal::Goal;
 use super::budget;
 use super::cluster::Cluster;
 use super::cluster::nodes::Question;
+use super::operator::admission::admit_core;
 use crate::events::world;
 use crate::evidence::Ring;
 use crate::evidence::contract::{GRACE_NS, grace_ns};
@@ -96,6 +98,10 @@ pub(super) async fn run(cluster: &Arc<Cluster>, from_ns: u64) -> Core {
     let (plan, nodes) = (&cluster.plan, cluster.plan.core());
     sleep_until(from_ns + budget::settle_ns(plan)).await;
     give_grace(cluster, || goal::are_beliefs_right(cluster, &nodes)).await;
+    if admit_core(cluster, &nodes).await {
+        // Its replicas begin their recovery only now.
+        time::sleep(Duration::from_nanos(budget::settle_ns(plan))).await;
+    }
     // A hint store that the plan has made too small is a fault too, and ends here.
     cluster.processes.lift_hint_limit();
     // If a hint's owner has given the key away, all its replicas must take it.

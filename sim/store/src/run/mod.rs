@@ -64,7 +64,7 @@ use crate::quality::Quality;
 
 use crate::oracle;
 use crate::page::Record;
-use crate::plan::ClusterPlan;
+use crate::plan::{ClusterPlan, Founding};
 use crate::report::Measured;
 
 pub(crate) use cluster::mixed::Boot;
@@ -131,7 +131,12 @@ impl From<subject::Keeping> for Keeping {
 pub(crate) fn run_version(plan: &ClusterPlan, keeping: Keeping, before: Option<&Boot>) -> Finished {
     let Some(before) = before else { return execute(plan, keeping, Arc::new(Starling), None) };
     // The last release has no such setting: its requests are sloppy unless they say otherwise.
-    let plan = ClusterPlan { strict_by_default: false, ..plan.clone() };
+    let mut plan = ClusterPlan { strict_by_default: false, ..plan.clone() };
+    // With a list of members, each of its nodes would build a first ring of its own. Its manual
+    // has only founders.
+    if plan.founding.is_none() {
+        plan.founding = Some(Founding { seeds: plan.owners(), power_losses: Vec::new() });
+    }
     execute(&plan, keeping, Arc::new(Mixed::new(plan.seed, Arc::clone(before))), None)
 }
 

@@ -1,5 +1,6 @@
 //! What an operator does, from another machine or on a node's machine while the node is down.
 
+pub(super) mod admission;
 pub(super) mod inspections;
 pub(super) mod losses;
 pub(super) mod ring;

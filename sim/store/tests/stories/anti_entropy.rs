@@ -4,6 +4,8 @@ use serde_json::json;
 use starling_harness::When;
 use starling_sim::run::story::Story;
 
+use crate::SECOND;
+
 /// Neither the write nor its hint arrives, and no client reads. The trees differ, and that is
 /// enough.
 #[starling_harness::test(seeds = 3)]
@@ -17,7 +19,9 @@ fn anti_entropy_brings_what_all_else_has_missed(story: &mut Story) {
         store.put("n1", "eggs").await?;
         assert_eq!(store.stored("n3").await?, ["milk"]);
 
+        // In one period, each replica compares its tree with both others.
         store.show(&["Exchange"]);
+        control.sleep(7 * SECOND).await;
         store.until_stored("n3", &["eggs"]).await;
         Ok(())
     });

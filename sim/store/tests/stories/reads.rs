@@ -116,9 +116,9 @@ fn an_emptied_replica_does_not_count(story: &mut Story) {
         control.drop_each(When::message("n1", "n2", "Replicate"));
         control.drop_each(When::message("n", "n", "Exchange"));
         store.put("n1", "milk").await?;
-        control.kill("n1");
         control.end(control.inject(Fault::WipedDisk.on("n3")));
         control.sleep(5 * SECOND).await;
+        control.kill("n1");
 
         store.show(&["Fetch", "read_unverified"]);
         assert!(store.get("n2").await.is_err());
@@ -134,9 +134,9 @@ fn an_emptied_replica_does_not_count(story: &mut Story) {
         drop each time that n sends `Exchange` to n
         put milk at n1
         => acks: 2
-        kill n1
         inject: n3 is killed, and its disk is emptied
         end: n3 is killed, and its disk is emptied
+        kill n1
         get at n2
           n2 -> n3: Fetch
           n3 -> n2: Refused

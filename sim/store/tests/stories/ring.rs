@@ -24,6 +24,7 @@ fn a_replica_is_copied_and_then_handed_over(story: &mut Story) {
         store.put("n1", "eggs").quorum(3).await?;
         control.end(stall);
         control.wait_for(take_over, 40 * SECOND).await;
+        store.show(&["ring_decided", "ring_closed"]);
         control.wait_for(When::event("n", "ring_closed"), 40 * SECOND).await;
         assert_eq!(store.stored("n4").await?, ["eggs"]);
         store.until_stored("n3", &[]).await;

@@ -75,7 +75,7 @@ fn replicas_converge_after_a_partition(story: &mut Story) {
         n2 stores eggs and milk
         n3 stores eggs and milk
 
-        With copy-overwrites, the check lost-write fails.
+        With copy-overwrites, the check hinted-handoff fails.
         ");
     });
 }

@@ -40,7 +40,6 @@ fn only_a_pause_after_the_first_round_slows_probes() {
         net.run_ms(5_100);
         let machine = &net.nodes[slot].machine;
         assert_eq!(machine.recent_pauses, pauses);
-        assert!(machine.awaits_rings(&["node-0001"], net.now()));
     }
 }
 

@@ -4,7 +4,10 @@
 //! it. A crash may come between any two steps.
 
 use super::*;
-use crate::recovery::{DirectoryState, Duty, Evidence, Placement, ReplicaState, STEPS, Step};
+use crate::recovery::{
+    DirectoryState, Duty, Evidence, Placement, ReplicaState, STEPS, Step, reviewed,
+};
+use crate::ring::admission::Admission;
 
 /// What a node knows about the age of its directory.
 #[derive(Clone, Default)]
@@ -95,7 +98,8 @@ impl Model {
     /// Compares what a node claims with its new ring.
     pub(super) fn review(&mut self, at: usize) {
         let placement = self.placement(at, self.nodes[at].holding.replica);
-        self.nodes[at].holding = self.nodes[at].state().reviewed(placement);
+        let node = &mut self.nodes[at];
+        node.holding = reviewed(node.holding, placement, node.recovery.state, Admission::Granted);
     }
 
     pub(super) fn end_recovery(&mut self, at: usize) {

@@ -97,11 +97,7 @@ impl Coordinator {
             return true;
         };
         let Ok(moves) = calls::call(peer, head, &GetMoves).await else { return false };
-        let is_newer = moves.ring > view.ring().number();
-        if is_newer {
-            self.cluster.note_newer_ring(view.name(node));
-        }
-        !is_newer
+        moves.ring <= view.ring().number()
     }
 
     /// The highest floor among the live replicas of `key`.

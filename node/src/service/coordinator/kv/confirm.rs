@@ -98,7 +98,6 @@ impl Coordinator {
             let Err(CallError::Refused(Refusal::NotHolder { .. })) = reply else {
                 return reply.is_ok();
             };
-            self.cluster.note_newer_ring(view.name(node));
             if time::now() + retry.pause >= retry.give_up_at.min(head.deadline) {
                 return false;
             }

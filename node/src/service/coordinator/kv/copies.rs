@@ -382,7 +382,6 @@ impl Copies {
                 return reply;
             }
             event::HintMetNewerRing { key: self.key.token(), at: fallback }.note();
-            cluster.note_newer_ring(view.name(fallback));
             let adopted = self.coordinator.await_ring(|ring| ring.number() >= newer);
             if time::timeout_at(deadline, adopted).await.is_err() {
                 return reply;

@@ -244,9 +244,8 @@ impl Copies {
                             && stored.len() < usize::from(acks.least)
                             && !mutant("remote-ring-is-taken-for-the-same") =>
                     {
-                        // Its ring may have fewer replicas. If that ring is older, the request has
-                        // told it of this one.
-                        coordinator.cluster.note_newer_ring(view.name(node));
+                        // Its ring may have fewer replicas. The side that is behind is about to get
+                        // the other's ring.
                         break;
                     }
                     Ok(stored)
@@ -259,7 +258,6 @@ impl Copies {
                     Err(CallError::Refused(Refusal::NotHolder { ring }))
                         if ring > view.ring().number() =>
                     {
-                        coordinator.cluster.note_newer_ring(view.name(node));
                         break;
                     }
                     Ok(stored) if !stored.is_empty() => {

@@ -127,14 +127,17 @@ impl Coordinator {
             let all_down = homes.iter().all(|&node| view.is_down(node));
             let is_slow = all_down || time::now() >= began + self.timeouts.slow_ack;
             if is_slow && !fallbacks.is_empty() {
-                // A home replica whose own log takes no writes forwards too, but is no fallback.
-                // Nor is a node whose requests go to another datacenter.
+                // A home replica forwards too if its log takes no writes or it is not admitted, but
+                // is no fallback. Nor is a node whose requests go to another datacenter.
+                let is_home = self.own_replica(key.token()).is_some()
+                    || view.me().is_some_and(|me| homes.contains(&me))
+                        && !mutant("unadmitted-home-is-a-fallback");
                 let is_local = view.datacenter() == Some(view.read_in());
                 if event::ARE_READ && view.is_owner() && !is_local {
                     event::RemoteFallbackAsked { key: key.token() }.note();
                 }
                 let mut own_refusal = None;
-                if view.is_owner() && is_local && self.own_replica(key.token()).is_none() {
+                if view.is_owner() && is_local && !is_home {
                     match self.write_hint(head, key, &intent, wanted, None, times).await {
                         Err(refusal @ (Refusal::Storage { .. } | Refusal::NoRoom { .. }))
                             if !mutant("full-fallback-asks-no-other") =>

@@ -24,7 +24,7 @@ use crate::domain::object::Object;
 use crate::domain::quorum::{Level, ReadAnswer, ReadTally, Slots, TallyState};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{Home, NodeIndex, PartitionId, ReplicaId};
-use crate::rpc::message::{Fetch, FetchHinted, Fetched, Replicate, RequestHead};
+use crate::rpc::message::{Fetch, Fetched, Replicate, RequestHead};
 use crate::rpc::{CallError, Peer, local_time};
 use crate::runtime::{mutant, rare, task, time};
 use crate::service::cluster::CallKind;
@@ -74,7 +74,7 @@ impl Coordinator {
         self.metrics.reads.increment();
         self.hot_keys.note(key, true);
         let policy = self.replica.policies().enter_plain(key.bucket())?;
-        let read = self.repeat_if_resized(|| self.read_once(head, key, wanted)).await;
+        let read = self.fenced(|| self.read_once(head, key, wanted)).await;
         self.replica.policies().confirm(key.bucket(), policy).and(read)
     }
 
@@ -109,7 +109,7 @@ impl Coordinator {
         // `all` reads each copy from its disk, and the leaves of remote replicas lag behind.
         let is_by_leaf = matches!(level, Level::Quorum | Level::Count(2..));
         let leaf = is_by_leaf.then(|| self.replica.leaf_hash(key.token())).flatten();
-        let known = view.ring().number();
+        let fence = view.ring().record().fence();
         let held = self.replica.partitions().held(key.token());
         let slot = held.and_then(|held| view.ring().slot(held)).filter(|slot| tally.wants(*slot));
         let held = held.filter(|_| slot.is_some());
@@ -149,12 +149,6 @@ impl Coordinator {
             self.gather_replies(&question, sources, &mut tally, times).await?;
         }
         let view = self.cluster.view();
-        if view.ring().record().removed_after(known).any(|node| tally.has_replied(node))
-            && !mutant("removed-node-counts-in-reads")
-        {
-            // The removed node did not know yet that others hold its replicas.
-            return Err(self.unmet(head.deadline, tally.required(), 0, 0));
-        }
         if event::ARE_READ
             && let Some(node) = tally.lone_reply()
         {
@@ -166,11 +160,10 @@ impl Coordinator {
             event::ReadOverdue { key: key.token() }.note();
         }
         // After a pause of this process the replies may be old, and hold values whose tombstones
-        // were collected since. A repair would bring those values back.
+        // were collected since. So may those of a removed node. A repair would bring them back.
         let now = local_time();
-        if now.monotonic < head.deadline && !now.may_have_slept_since(began)
-            || mutant("old-reads-repair")
-        {
+        let is_recent = now.monotonic < head.deadline && !now.may_have_slept_since(began);
+        if is_recent && view.ring().record().fence() == fence || mutant("old-reads-repair") {
             self.repair(head.request_id, key, &answer);
         }
         Ok(answer.object)
@@ -285,10 +278,7 @@ impl Coordinator {
         let Source { home, is_fallback, .. } = source;
         if is_fallback {
             let hint = match view.peer(home.node) {
-                Some(peer) => {
-                    let request = FetchHinted { key: (*key).clone() };
-                    peer.call_with_retry(*head, &request, self.timeouts.retry()).await
-                }
+                Some(peer) => self.fetch_hinted(peer, *head, key).await,
                 None => Ok(self.replica.hinted(key)),
             };
             let reply = match hint {

@@ -17,7 +17,7 @@ use crate::domain::quorum::Level;
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::NodeIndex;
 use crate::rpc::CallError;
-use crate::rpc::message::{FetchHinted, RequestHead};
+use crate::rpc::message::RequestHead;
 use crate::runtime::{mutant, time};
 use crate::service::cluster::View;
 use crate::service::coordinator::{Coordinator, Wanted};
@@ -39,10 +39,7 @@ impl Coordinator {
         let view = self.cluster.view();
         let fallbacks = view.fallbacks(view.partition_of(key), view.read_in());
         let ask = async |node: NodeIndex| match view.peer(node) {
-            Some(peer) => {
-                let request = FetchHinted { key: key.clone() };
-                peer.call_with_retry(head, &request, self.timeouts.retry()).await
-            }
+            Some(peer) => self.fetch_hinted(peer, head, key).await,
             None => Ok::<_, CallError>(self.replica.hinted(key)),
         };
         let mut waiting: FuturesUnordered<_> = fallbacks.iter().map(|node| ask(*node)).collect();

@@ -129,7 +129,7 @@ impl Count<'_> {
                 .pages(head, last, (level, Counted::Verified), request, |_, census| Some(census))
         };
         let place = self.place_for_call(head).await?;
-        let censuses = coordinator.repeat_if_resized(ask).await?;
+        let censuses = coordinator.fenced(ask).await?;
         drop(place);
         let Some(buckets) = by_bucket(&censuses) else {
             let _place = self.listings.acquire().await;
@@ -172,7 +172,7 @@ impl Count<'_> {
         let ask =
             || coordinator.gather(head, last, &[Level::Global], ask, |_, census| Some(census));
         let Ok(place) = self.place_for_call(head).await else { return uncounted };
-        let Ok(censuses) = coordinator.repeat_if_resized(ask).await else { return uncounted };
+        let Ok(censuses) = coordinator.fenced(ask).await else { return uncounted };
         drop(place);
         let buckets = by_bucket(&censuses);
         for bucket in std::mem::take(&mut uncounted) {

@@ -74,7 +74,7 @@ impl Coordinator {
         self.metrics.listings.increment();
         let (policies, bucket) = (self.replica.policies(), listing.prefix.bucket());
         let policy = policies.enter(bucket)?;
-        let listed = self.repeat_if_resized(|| self.list_once(head, listing, level)).await;
+        let listed = self.fenced(|| self.list_once(head, listing, level)).await;
         policies.confirm(bucket, policy).and(listed)
     }
 
@@ -107,7 +107,7 @@ impl Coordinator {
     ) -> Result<MergedPage, Refusal> {
         let request = |replica| ListBucket { replica, listing: listing.clone() };
         let pages = || self.pages(head, listing.last, level, request, |_, page| Some(page));
-        let pages = self.repeat_if_resized(pages).await?;
+        let pages = self.fenced(pages).await?;
         let policy = self.replica.policy(&listing.bucket);
         let merged = listing.merge(policy, &pages);
         self.repair_some(head, &merged.entries);
@@ -159,8 +159,7 @@ impl Coordinator {
         };
         let levels = [level, if needs_voters { Level::Global } else { level }];
         let accept = |_, page: BucketPage| page.unmark();
-        let pages =
-            self.repeat_if_resized(|| self.gather(head, last, &levels, ask, accept)).await?;
+        let pages = self.fenced(|| self.gather(head, last, &levels, ask, accept)).await?;
         let MergedPage { entries, next } =
             listing.merge_by(|key| self.replica.policy(key.bucket()), &pages);
         self.repair_some(head, &entries);
@@ -274,12 +273,6 @@ impl Coordinator {
         }
         // Sorted, so that the answer does not depend on which replica was faster.
         pages.sort_by_key(|(node, _)| *node);
-        let now = self.cluster.view();
-        let mut removed = now.ring().record().removed_after(view.ring().number());
-        if removed.any(|node| tally.has_replied(node)) {
-            // The removed node did not know yet that others hold its replicas.
-            return Err(self.unmet(head.deadline, tally.required(), 0, 0));
-        }
         Ok(pages)
     }
 

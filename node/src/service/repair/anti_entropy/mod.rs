@@ -216,7 +216,8 @@ impl AntiEntropy {
         options: Options,
     ) -> Self {
         let now = time::now();
-        let holds_data = replica.partitions().all_held().next().is_some();
+        let partitions = replica.partitions();
+        let holds_data = partitions.all_claimed().chain(partitions.all_held()).next().is_some();
         let schedule = Arc::new(Mutex::new(Schedule::new(options.period)));
         let answering =
             Answering::new(replica.clone(), metrics.clone(), governor.clone(), schedule.clone());
@@ -260,6 +261,12 @@ impl AntiEntropy {
             shared.is_ready.store(true, Ordering::Release);
         }
         gives_up
+    }
+
+    /// Withdraws that, for a directory that turns out to be old before the node serves.
+    pub(crate) fn await_verification(&self) {
+        *lock(&self.shared.compared_at) = time::now();
+        self.shared.is_ready.store(false, Ordering::Release);
     }
 
     /// Compares a partition, or all, with every other home replica now. Returns false if it is no
@@ -306,10 +313,13 @@ impl AntiEntropy {
         scheduler::unverified(&self.shared.replica).into_iter().collect()
     }
 
-    /// Number of unverified home partitions, and of all home partitions.
+    /// Number of unverified home partitions, and of all home partitions. Both include those that
+    /// the node does not serve yet.
     pub fn progress(&self) -> (usize, usize) {
         let replica = &self.shared.replica;
-        (scheduler::unverified(replica).len(), replica.partitions().all_held().count())
+        let claimed = replica.partitions().all_claimed().count();
+        let held = replica.partitions().all_held().count();
+        (claimed + scheduler::unverified(replica).len(), claimed + held)
     }
 
     /// Every home partition.

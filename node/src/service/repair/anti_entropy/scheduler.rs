@@ -166,6 +166,7 @@ impl Scheduler {
         let engine = replica.engine();
         replica.partitions().check_damage(engine);
         let damages = engine.damages();
+        let has_claims = replica.partitions().all_claimed().next().is_some();
         // A partition without comparisons would count as verified, so the schedule must know it.
         let mut unverified = unverified(replica);
         let is_scheduled = |partition: &u32| self.known.1.binary_search(partition).is_ok();
@@ -179,7 +180,7 @@ impl Scheduler {
         shared.schedule().mark_unverified(now, &unverified, again);
         lock(&shared.inherited).retain(|partition, _| unverified.contains(partition));
         if unverified.is_empty() {
-            shared.is_ready.store(true, Ordering::Release);
+            shared.is_ready.fetch_or(!has_claims, Ordering::AcqRel);
             return;
         }
         if self.verification.is_some() {

@@ -191,6 +191,11 @@ impl Partitions {
         self.having(|holding| matches!(holding.role, Role::Serving { .. }))
     }
 
+    /// The partitions that a new or old directory claims, and does not serve yet.
+    pub fn all_claimed(&self) -> impl Iterator<Item = u32> + '_ {
+        self.having(|holding| holding.role == Role::Recovering)
+    }
+
     /// The partitions with this kind of holding, ascending.
     pub fn having<'a>(
         &'a self,

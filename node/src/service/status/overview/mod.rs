@@ -11,6 +11,7 @@
 //! The answer is kept for [`FRESH_FOR`]. So ten open pages cost the other nodes no more than one,
 //! and without a page nothing is asked. A node that does not answer in time is shown as such.
 
+mod admission;
 mod clocks;
 mod findings;
 mod majorities;
@@ -247,6 +248,7 @@ impl Observer {
             doubts: doubts.collect(),
             hints: hints.collect(),
             log_stalled: stats.stalled.map(|reason| reason.to_string()),
+            awaits_admission: self.ring.awaits_admission(),
             held: moves.held,
             unverified: moves.unverified,
             to_receive: moves.to_receive,
@@ -353,6 +355,8 @@ impl Observer {
         if self.ring.replica().has_registers() {
             findings.splice(at..at, majorities::finding(view.ring(), &state.nodes));
         }
+        // It is why quorums are short, and no other advice ends it.
+        findings.splice(0..0, admission::finding(&state.nodes, &self.ring.awaited_members()));
         if let Some(doubt) = self.gossip.doubt() {
             // It is why the other nodes seem to be down.
             let what = format!("{} {}", self.cluster.name(), doubt.what);

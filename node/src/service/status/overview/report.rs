@@ -17,6 +17,8 @@ pub struct Report {
     pub hints: Vec<KeptHints>,
     /// Why its log takes no writes; `None`: it takes them.
     pub log_stalled: Option<String>,
+    /// True while its data directory waits to be admitted to the ring.
+    pub awaits_admission: bool,
     /// Partitions that it holds.
     pub held: u32,
     /// Those of them whose copy may lack writes.

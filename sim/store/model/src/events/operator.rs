@@ -58,6 +58,7 @@ starling_events::events! {
     ProcessEnding { why: u64 } "ends by itself";
     RegistersCollected { in_time: bool } "looks for deleted registers that are left";
     RestoreChecked "has checked a restored directory";
+    WentOnWithout { nodes: usize } "begins a new era without the nodes of an outage";
     RingChangeRepeated "repeats a ring change that the cluster lacks after a disaster";
     RingChanged { ring: u64, joined: usize } "has changed the ring";
     SkippedContactWithoutId { node: NodeNo } "keeps n{node} from the other cluster: it has no id";

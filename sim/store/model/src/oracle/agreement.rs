@@ -13,10 +13,11 @@
 //! Exemption `older-image`: The node runs on a disk image from before the replica moved. It
 //! serves that until it meets an intact node, so for at most 15 s without a fault of either holder.
 //!
-//! Exemption `ring-unheard`: A node on a replaced directory acts on an old ring, and must let go
-//! later. It has heard of no newer ring, or has not had 3 s without a fault to fetch that. A
-//! request under the old ring can count that node, so its quorum need not overlap one under a newer
-//! ring. Both end after 15 s without a fault of the old or the new replicas.
+//! Exemption `ring-unheard`: A node acts on an old ring, and must let go later. It runs on an
+//! unrecognized disk image, its cluster was founded again, or it is of the last release. It has
+//! heard of no newer ring, or has not had 3 s without a fault to fetch that. A request under the
+//! old ring can count that node, so its quorum need not overlap one under a newer ring. Both end
+//! after 15 s without a fault of the old or the new replicas.
 //!
 //! Exemption `replica-retired`: The node's ring no longer has that replica, since N has fallen.
 //! In evidence without ring files, any change of N counts.

@@ -98,6 +98,12 @@ impl Process {
         })
     }
 
+    /// True if it has asked for its admission to the ring, and has none.
+    pub(crate) fn awaits_admission(self) -> bool {
+        let last_ns = |kind| trace::events_of(self.0, kind).last().map(|event| event.at_ns);
+        last_ns(node::AdmissionAwaited::NAME) > last_ns(node::Admitted::NAME)
+    }
+
     /// True if it has learned that the cluster gave its node up.
     pub(crate) fn was_given_up(self) -> bool {
         !trace::events_of(self.0, node::GivenUp::NAME).is_empty()

@@ -605,6 +605,17 @@ fn is_autojoin(plan: &ClusterPlan, change: &RingChange) -> bool {
     is_same && change.leaving().next().is_none() && change.copies.is_none()
 }
 
+/// Plans the change `wish`, and commits that plan.
+pub(super) async fn plan_and_commit(
+    client: &mut Caller,
+    mut wish: Value,
+) -> Result<Value, Refusal> {
+    let planned = ask(client, post("/v1/cluster/plan", &wish)).await?;
+    wish["after"] = planned["after"].clone();
+    wish["digest"] = planned["digest"].clone();
+    ask(client, post("/v1/cluster/commit", &wish)).await
+}
+
 async fn ask(client: &mut Caller, request: Request) -> Result<Value, Refusal> {
     let heard = client.send(request, time::now() + ANSWER_WITHIN).await;
     let response = heard.map_err(Refusal::because)?;

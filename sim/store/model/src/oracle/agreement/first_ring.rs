@@ -12,8 +12,8 @@ use crate::oracle::{Check, Invariant, Ledger};
 
 /// From its first datagram on, a process tells others the ring in its directory.
 const TOLD: Check = Check::safety(Invariant::Agreement, "ring-told");
-/// A node builds the first ring only after all founders have responded, or after a second, and
-/// not if it has just heard of a later one.
+/// A node builds the first ring only after all founders have responded, and not if it has just
+/// heard of a later one. The last release waits only a second for them.
 const LISTENS: Check = Check::safety(Invariant::Agreement, "listen-before-founding");
 
 /// That second, by the fastest clock.
@@ -40,7 +40,9 @@ pub(crate) fn check(evidence: &Evidence, notes: &[&Note], found: &mut Ledger) {
             let words = format!("hears {from} name an older ring than its directory has");
             require(found, TOLD, is_told, note, &words);
         } else if note.what == Noted::FirstRingBuilt {
-            let has_listened = unheard.is_empty() || note.at_ns >= started_ns + LISTENS_NS;
+            let is_old = evidence.data.ran_last_release(note.node, note.at_ns, note.at_ns);
+            let has_listened =
+                unheard.is_empty() || is_old && note.at_ns >= started_ns + LISTENS_NS;
             let words = "built the first ring, and did not wait for that of the other nodes";
             require(found, LISTENS, has_listened && note.at_ns >= awaits_until_ns, note, words);
         }

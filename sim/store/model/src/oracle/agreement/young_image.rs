@@ -56,7 +56,7 @@ pub(crate) fn witnessed_start(
     }
     let is_current = |at: NodeNo| !evidence.data.ran_last_release(at, written_ns, opened_ns);
     let stays = |at: NodeNo| evidence.rings.seen.iter().all(|ring| ring.owners.contains(&at));
-    if !is_current(node) {
+    if !is_current(node) || !stays(node) || layout.founders().all(|founder| founder != node) {
         return None;
     }
     let faults = Faults::new(evidence);

@@ -1,5 +1,5 @@
-//! When a node cannot know that the ring has changed: it is on a replaced directory, and has heard
-//! of no newer ring. It then acts on the ring that it knows, or on the first one.
+//! When a node cannot know that the ring has changed: it is on a replaced directory that waits for
+//! no admission, and has heard of no newer ring. It then acts on the ring that it knows.
 
 use std::ops::Range;
 
@@ -35,6 +35,9 @@ pub(crate) fn is_unaware(evidence: &Evidence, node: NodeNo, at_ns: u64) -> bool 
     let Some(replaced_ns) = ends.max().filter(|ns| !evidence.is_removal(node, *ns)) else {
         return false;
     };
+    if must_await_admission(evidence, node, replaced_ns, at_ns) {
+        return false;
+    }
     let (mut newest, own) = (0, evidence.ring_of(node, at_ns));
     for taken in evidence.rings.taken.iter().filter(|taken| taken.at_ns <= at_ns) {
         newest = taken.number.max(newest);
@@ -61,6 +64,25 @@ pub(crate) fn is_unaware(evidence: &Evidence, node: NodeNo, at_ns: u64) -> bool 
         }
     }
     true
+}
+
+/// True if `node` can tell by `at_ns` that the directory which it got at `replaced_ns` is empty or
+/// old. It cannot on an unrecognized disk image, or if the founders begin the cluster again. The
+/// last release has no admissions.
+fn must_await_admission(evidence: &Evidence, node: NodeNo, replaced_ns: u64, at_ns: u64) -> bool {
+    if evidence.data.ran_last_release(node, replaced_ns, at_ns) {
+        return false;
+    }
+    let notes = &evidence.notes;
+    let since = &notes[notes.partition_point(|note| note.at_ns < replaced_ns)..];
+    let mut is_old = false;
+    for note in since.iter().take_while(|note| note.at_ns <= at_ns) {
+        if note.what == Noted::FirstRingBuilt {
+            return false;
+        }
+        is_old |= note.node == node && note.what == Noted::FoundOld;
+    }
+    is_old || evidence.replacements(node).any(|d| (d.start_ns, d.end_ns) == (0, replaced_ns))
 }
 
 /// True if `read` or `write` may have counted a node that could not know of the other's ring.

@@ -9,7 +9,8 @@ use crate::evidence::{
 };
 use crate::machine::NodeNo;
 
-/// At 50 ms, the nodes `informed` take a ring in which n4 and n5 replace n1 and n3.
+/// At 50 ms, the nodes `informed` take a ring in which n4 and n5 replace n1 and n3. All run the
+/// last release, which acts on any ring that it finds.
 fn changed(requests: &str, informed: &[u32]) -> Evidence {
     let mut run = availability::run(requests).0;
     let ring = |number, homes: [u32; 3]| Ring {
@@ -21,6 +22,8 @@ fn changed(requests: &str, informed: &[u32]) -> Evidence {
     run.rings.seen = vec![ring(1, [1, 2, 3]), ring(2, [4, 2, 5])];
     let taken = |at: &u32| RingTaken { node: NodeNo(*at), number: 2, digest: 0, at_ns: 50 * MS };
     run.rings.taken = informed.iter().map(taken).collect();
+    run.data.last_release =
+        NodeNo::first(6).map(|at| (at, Vec::from_iter(Some(0..u64::MAX)))).collect();
     run
 }
 
@@ -65,6 +68,25 @@ fn an_empty_node_must_fetch_a_ring_that_it_has_heard_of() {
         let taken = |at, number| RingTaken { node: NodeNo(at), number, digest: 0, at_ns: 300 * MS };
         run.rings.taken.extend([taken(1, 2), taken(2, 3)]);
         assert_eq!(verdict(&run, "one-holder"), "violation", "it had caught up");
+    }
+}
+
+#[test]
+fn only_a_node_that_cannot_tell_may_act_on_an_old_ring() {
+    let noted = |at, what| Note { at_ns: 300 * MS, node: NodeNo(at), what };
+    for (image_ms, notes, expected) in [
+        (0, vec![], "violation"),
+        (0, vec![noted(3, Noted::FirstRingBuilt)], "ring-unheard"),
+        (150, vec![], "ring-unheard"),
+        (150, vec![noted(1, Noted::FoundOld)], "violation"),
+        (150, vec![noted(3, Noted::FoundOld)], "ring-unheard"),
+    ] {
+        let mut run = changed("", &[2]);
+        run.data.last_release.clear();
+        run.rings.held = vec![held(4, 101, None), held(1, 5_000, Some(5_400))];
+        run.disturbances = vec![during(image_ms, 200, Effect::RolledBack.on(node(1)))];
+        run.notes = notes;
+        assert_eq!(verdict(&run, "one-holder"), expected, "{image_ms} {:?}", run.notes);
     }
 }
 
@@ -132,6 +154,9 @@ fn a_node_listens_before_it_builds_the_first_ring() {
         let run = gossiping([vec![start], gossip, vec![end]].concat());
         assert_eq!(verdict(&run, "listen-before-founding"), expected, "{built_ms}");
     }
+    let mut run = gossiping(vec![own(0, Noted::Started), own(9_000, Noted::FirstRingBuilt)]);
+    run.data.last_release.clear();
+    assert_eq!(verdict(&run, "listen-before-founding"), "violation");
 }
 
 fn gossiping(notes: Vec<Note>) -> Evidence {
@@ -207,5 +232,33 @@ fn an_empty_node_must_hear_of_the_ring_within_15_s_without_faults() {
         run.rings.held = vec![held(4, 101, None), held(1, taken_ms, Some(15_400))];
         run.disturbances = vec![during(0, 200, Effect::RolledBack.on(node(1)))];
         assert_eq!(verdict(&run, "one-holder"), expected);
+    }
+}
+
+#[test]
+fn an_image_must_be_recognized_only_if_a_live_peer_has_heard_of_a_later_write() {
+    let own = |at_ms, what| Note { at_ns: at_ms * MS, node: NodeNo(1), what };
+    for (written_ms, down, is_found, expected) in [
+        (18_500, &[3, 4, 5][..], false, "violation"),
+        (18_500, &[3, 4, 5], true, "ok"),
+        (18_501, &[3, 4, 5], false, "no case"),
+        (18_500, &[2, 3, 4, 5], false, "no case"),
+    ] {
+        let mut run = availability::run("").0;
+        run.disturbances = vec![during(1_000, 20_000, Effect::SilentLoss.on(node(1)))];
+        for at in down {
+            run.disturbances.push(during(500, 30_000, Effect::Down.on(node(*at))));
+        }
+        run.notes = vec![
+            own(written_ms - 1, Noted::BatchBegun(5)),
+            own(written_ms, Noted::BatchWritten(5)),
+            own(written_ms + 1, Noted::Acked { batch: 5, is_handed_over: false }),
+            own(20_000, Noted::Started),
+        ];
+        if is_found {
+            run.notes.push(own(20_005, Noted::FoundOld));
+        }
+        run.notes.push(own(20_010, Noted::WitnessesAsked));
+        assert_eq!(verdict(&run, "image-recognized"), expected, "{written_ms} {down:?}");
     }
 }

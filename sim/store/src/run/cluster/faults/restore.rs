@@ -330,15 +330,27 @@ impl Faults {
         }
     }
 
-    /// Sends `request` to the `turn`th node. Returns the newest round among the values in the
-    /// response.
+    /// True if `node` cannot read a key and then write it within any timeout that it allows. Its
+    /// datacenter has no replicas, so each of the two crosses the WAN and comes back.
+    fn is_too_far(&self, node: NodeNo) -> bool {
+        let plan = &self.plan;
+        let Some(wan) = plan.links.across_datacenters else { return false };
+        let datacenter = |node: &NodeNo| plan.nodes[node.index()].datacenter;
+        let has_replicas = plan.owners().iter().any(|owner| datacenter(owner) == datacenter(&node));
+        !has_replicas && 4 * wan.delay_max_us >= plan.settings.request_timeout_ms * 1_000
+    }
+
+    /// Sends `request` to the `turn`th node that is not too far. Returns the newest round among the
+    /// values in the response.
     async fn request(
         &self,
         place: usize,
         turn: usize,
         request: &Request,
     ) -> Result<Option<u8>, String> {
-        let node = NodeNo::at_index(turn % self.plan.nodes.len());
+        let mut nodes = self.plan.node_numbers();
+        nodes.retain(|node| !self.is_too_far(*node));
+        let node = nodes[turn % nodes.len()];
         match self.cluster.send(place, node, request.clone(), TIMEOUT).await {
             Some(response) if matches!(response.status, 200 | 204 | 300 | 404) => {
                 let body = String::from_utf8_lossy(&response.body);

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use starling_harness::run::start_on;
 use starling_world::{time, trace};
 
-use super::{Refusal, State, ask, post};
+use super::{Refusal, State, plan_and_commit};
 use crate::events;
 use crate::evidence::disaster::RECOVERED;
 use crate::evidence::operator::Placement;
@@ -131,13 +131,7 @@ fn missing_change(
 
 async fn commit(cluster: &Cluster, mut wish: Value) -> Result<Value, Refusal> {
     let (plan, address) = (Arc::clone(&cluster.plan), cluster.http_address(NodeNo(1)));
-    let work = async move {
-        let mut client = client(&plan, address);
-        wish["fewer_zones"] = true.into();
-        let planned = ask(&mut client, post("/v1/cluster/plan", &wish)).await?;
-        wish["after"] = planned["after"].clone();
-        wish["digest"] = planned["digest"].clone();
-        ask(&mut client, post("/v1/cluster/commit", &wish)).await
-    };
+    wish["fewer_zones"] = true.into();
+    let work = async move { plan_and_commit(&mut client(&plan, address), wish).await };
     start_on(cluster.ring_operator(0), work).await.map_err(Refusal::because)?
 }
