@@ -14,6 +14,7 @@ pub(crate) const ALL: &[Search<AnyPlan>] = &[
     protocol(Protocol::AntiEntropy, HEADLINES[0].0, |seed| alone(Protocol::AntiEntropy, seed)),
     protocol(Protocol::Handoff, HEADLINES[1].0, |seed| alone(Protocol::Handoff, seed)),
     protocol(Protocol::Gossip, HEADLINES[2].0, |seed| alone(Protocol::Gossip, seed)),
+    protocol(Protocol::Ring, HEADLINES[0].0, |seed| alone(Protocol::Ring, seed)),
     Search {
         name: "small",
         headline: "",

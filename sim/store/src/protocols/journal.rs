@@ -46,6 +46,8 @@ pub(super) struct Journal {
     lines: Vec<Line>,
     episodes: BTreeMap<String, u64>,
     cases: BTreeMap<Check, u64>,
+    /// The cases that were not checked, by the names of their exemptions.
+    exempt: BTreeMap<(Check, &'static str), u64>,
     /// The first check that failed.
     failure: Option<(Check, Line)>,
     /// True until the next check after that one.
@@ -107,6 +109,11 @@ impl Journal {
         }
     }
 
+    /// Counts a case of `check` that the exemption called `why` covers.
+    pub(super) fn exempt(&mut self, check: Check, why: &'static str) {
+        *self.exempt.entry((check, why)).or_default() += 1;
+    }
+
     /// True if the last check is the first one that has failed.
     pub(super) const fn has_just_failed(&self) -> bool {
         self.has_just_failed
@@ -160,6 +167,9 @@ impl Journal {
         report.faults.clone_from(&self.episodes);
         for (check, cases) in &self.cases {
             report.count(&check.label(), None, *cases);
+        }
+        for ((check, why), cases) in &self.exempt {
+            report.count(&check.label(), Some(why), *cases);
         }
         if let Some((check, failure)) = &self.failure {
             report.verdict = if check.is_liveness { Verdict::Liveness } else { Verdict::Safety };

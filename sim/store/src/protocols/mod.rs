@@ -11,6 +11,7 @@ mod anti_entropy;
 mod gossip;
 mod handoff;
 mod journal;
+mod ring;
 #[cfg(test)]
 mod tests;
 mod timeline;
@@ -69,6 +70,7 @@ fn execute(plan: &ProtocolPlan, keeping: Keeping) -> (Report, Journal) {
             Protocol::Gossip => gossip::run(plan),
             Protocol::Handoff => handoff::run(plan),
             Protocol::AntiEntropy => anti_entropy::run(plan),
+            Protocol::Ring => ring::run(plan),
         };
         let mut report = journal.report();
         if plan.mutant.is_none() {

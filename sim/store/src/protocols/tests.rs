@@ -8,7 +8,8 @@ use super::*;
 use crate::plan::any::AnyPlan;
 use crate::subject::Store;
 
-const ALL: [Protocol; 3] = [Protocol::Gossip, Protocol::Handoff, Protocol::AntiEntropy];
+const ALL: [Protocol; 4] =
+    [Protocol::Gossip, Protocol::Handoff, Protocol::AntiEntropy, Protocol::Ring];
 
 #[test]
 fn a_plan_passes_and_replays_from_its_file() {
@@ -52,6 +53,14 @@ fn mutants_fail_in_their_checks_with_a_short_trace() {
         (Protocol::AntiEntropy, "absence-proves-a-delete", "[convergence]"),
         (Protocol::AntiEntropy, "one-exchange-verifies-a-copy", "/compare-before-verify]"),
         (Protocol::AntiEntropy, "repair-period-is-tripled", "/repair-time]"),
+        (Protocol::Ring, "first-response-decides-the-ring", "/one-history]"),
+        (Protocol::Ring, "half-of-the-voters-decide", "/one-history]"),
+        (Protocol::Ring, "unadmitted-directory-votes", "/one-history]"),
+        (Protocol::Ring, "era-begins-without-a-voter", "/one-history]"),
+        (Protocol::Ring, "directory-never-asks", "/ring-settles]"),
+        (Protocol::Ring, "unadmitted-directory-serves", "/one-holder]"),
+        (Protocol::Ring, "receiver-denies-what-it-took", "/one-holder]"),
+        (Protocol::Ring, "old-copy-is-discarded", "/last-copy-kept]"),
     ] {
         let explain = |seed| {
             let mut plan = ProtocolPlan::draw(protocol, seed);
@@ -60,8 +69,11 @@ fn mutants_fail_in_their_checks_with_a_short_trace() {
         };
         let found = (1..100).map(explain).find(|text| text.contains(check));
         let found = found.unwrap_or_else(|| panic!("{check} misses {mutant}"));
-        // The merges of a key follow the trace, with up to five lines for each replica.
-        let lines = found.lines().take_while(|line| !line.contains("All writes of ")).count();
+        // The merges of a key follow the trace, with up to five lines for each replica. So does the
+        // state of each node of a ring.
+        let is_trace =
+            |line: &&str| !line.contains("All writes of ") && !line.contains("n1: ring ");
+        let lines = found.lines().take_while(is_trace).count();
         assert!((3..=17).contains(&lines), "{mutant}: {lines} lines");
     }
 }

@@ -17,6 +17,7 @@ pub enum Protocol {
     Gossip,
     Handoff,
     AntiEntropy,
+    Ring,
 }
 
 impl Protocol {
@@ -25,6 +26,7 @@ impl Protocol {
             Self::Gossip => "gossip",
             Self::Handoff => "handoff",
             Self::AntiEntropy => "anti-entropy",
+            Self::Ring => "ring",
         }
     }
 }
@@ -59,6 +61,9 @@ impl ProtocolPlan {
             (10, ((7, 20), 3)),
             (3, ((36, MEMBERS_MAX as u64), 1)),
         ]);
+        // The votes on a ring go wrong among few nodes.
+        let ((least, most), episodes) =
+            if protocol == Protocol::Ring { ((3, 5), 6) } else { ((least, most), episodes) };
         let knobs = if protocol == Protocol::AntiEntropy { knob::OF_EXCHANGES } else { &[] };
         Self {
             version: VERSION,
