@@ -103,6 +103,19 @@ pub fn cut(machine: MachineId, path: impl AsRef<Path>, len: u64) -> std::io::Res
     Ok(())
 }
 
+/// Makes the bytes of a file durable, as the kernel does by itself after a while.
+///
+/// # Errors
+/// `NotFound`, `IsADirectory`.
+pub fn write_back(machine: MachineId, path: impl AsRef<Path>) -> std::io::Result<()> {
+    on(machine, |disk| {
+        let file = disk.open(path.as_ref(), super::OpenMode::ReadWrite)?;
+        let written = disk.make_file_durable(file);
+        disk.close(file);
+        written
+    })
+}
+
 /// Returns the bytes in use: the lengths of all files that have a name or an open handle.
 pub fn used(machine: MachineId) -> u64 {
     on(machine, |disk| disk.used())

@@ -54,7 +54,7 @@ mod timing;
 pub use control::{
     counters, cut, dump, dump_where, edit, end_faults, fail_reads, fail_syncs, fail_writes,
     keep_at_next_power_loss, limit_capacity, lose, lose_writes, pending, put, restore, rot, slow,
-    snapshot, stall, used, watch, wipe,
+    snapshot, stall, used, watch, wipe, write_back,
 };
 
 pub use contents::{Changed, Content, Difference, Left};

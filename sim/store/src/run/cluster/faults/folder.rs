@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use starling_harness::internal::Attempted;
 use starling_harness::report::Finding;
-use starling_world::disk::{Disk, DumpEntry, OpenMode};
+use starling_world::disk::DumpEntry;
 use starling_world::{disk, machine, time, trace};
 
 use crate::dice::Dice;
@@ -138,7 +138,8 @@ impl Faults {
                 self.log(Disturbance { fault: Effect::SilentLoss.on(node), start_ns: 0, end_ns });
             } else if file == Kept::Log {
                 // So a power loss before the next start cannot take the evidence away.
-                let _is_missing = disk::edit(self.cluster.node_machine(node), sync_last_batch);
+                let last_batch = Path::new(FOLDER).join("last-batch");
+                let _is_missing = disk::write_back(self.cluster.node_machine(node), last_batch);
             }
             lock(&self.state).damaged.push((node, end_ns));
             self.await_refusal(node, file);
@@ -303,12 +304,4 @@ pub(crate) fn snapshot_folder(id: u32) -> PathBuf {
 /// The name of that snapshot.
 pub(crate) fn snapshot_name(id: u32) -> String {
     format!("of-fault-{id}")
-}
-
-/// Makes the file `last-batch` durable, which a killed process has left unsynced.
-fn sync_last_batch(disk: &mut Disk) -> std::io::Result<()> {
-    let file = disk.open(&Path::new(FOLDER).join("last-batch"), OpenMode::ReadWrite)?;
-    let synced = disk.sync(file);
-    disk.close(file);
-    synced.map(drop)
 }
