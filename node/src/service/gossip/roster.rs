@@ -3,7 +3,7 @@
 //!
 //! It holds their last addresses, so nodes can restart in any order and while others are down. The
 //! file is replaced as a whole: written under another name, synced, renamed. This is repeated when
-//! a member has moved or the ring has changed ([`follow`]). Else a node that was down while all
+//! a member has moved or the ring has changed (`follow`). Else a node that was down while all
 //! others moved would find none.
 //!
 //! It also holds the newest [generation](super::generation) of each data folder that the members
