@@ -230,8 +230,11 @@ fn one_seed_misses_the_floors_and_the_summary_begins_with_three_invariants() {
     let missed = lines(&["--floors"], "FAILED");
     assert!(missed.iter().any(|line| line.contains("had no case")), "{missed:?}");
     let all = lines(&[], "");
-    let page = all.iter().skip_while(|line| !line.starts_with("eventual")).step_by(2).take(3);
+    let page = all.iter().skip_while(|line| !line.starts_with("eventual"));
+    // Below each invariant, the searches of its protocols are indented.
     let titles: Vec<_> = page
+        .filter(|line| !line.starts_with(' '))
+        .take(3)
         .map(|line| line.trim_end_matches("checked in 1 of 1 runs, violated in 0").trim())
         .collect();
     assert_eq!(titles, ["eventual consistency", "hinted handoff", "gossip detection"]);
@@ -252,7 +255,7 @@ fn short_plan(seed: u64) -> String {
 fn a_sweep_runs_each_protocol_alone_first_and_keeps_its_digest() {
     let all = text(&sim(&["sweep", "--seeds", "3..5"]).output().unwrap());
     let main = text(&sim(&["sweep", "--seeds", "3..5", "--search", "main"]).output().unwrap());
-    for name in ["anti-entropy", "handoff", "gossip"] {
+    for name in ["anti-entropy", "ring", "handoff", "gossip"] {
         assert!(
             all.contains(&format!("  {:<19} passed 2 of 2 runs", format!("{name} alone"))),
             "{all}"
