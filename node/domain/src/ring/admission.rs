@@ -15,6 +15,9 @@
 //! The first ring names the directories of the [founders](super::founding). A new node that joins
 //! needs no admission for what a holder hands over to it, and the ring that ends its join names it.
 //!
+//! No replica is taken for lost on the word of a directory that is not admitted. The one before it
+//! may have had that replica, and have handed it on under a later ring.
+//!
 //! If most voters wait, no majority is left. Then a [proposal](super::proposal) begins a new era.
 
 use super::handover::{Holding, Role};
@@ -45,6 +48,8 @@ pub struct Seat {
     pub directory: NodeId,
     /// Whether that is admitted.
     pub admission: Admission,
+    /// True once a hand-over has had to wait, since it [may not deny](Self::may_deny) a replica.
+    pub holds_up_a_replica: bool,
 }
 
 impl Seat {
@@ -62,16 +67,23 @@ impl Seat {
         is_admitted && self.voter(ring).is_some_and(is_named)
     }
 
+    /// True if it may say that it does not have a replica: to a node that looks for the holder, or
+    /// to itself, when all others have said so.
+    pub fn may_deny(self) -> bool {
+        self.admission == Admission::Granted || mutant("unadmitted-directory-denies-a-replica")
+    }
+
     /// True if it must take no replica for now. `holdings`: what it holds.
     pub fn is_waiting(self, ring: &RingRecord, holdings: &[Holding]) -> bool {
         let has_claims = holdings.iter().any(|holding| holding.role == Role::Recovering);
         let is_receiving =
             holdings.iter().any(|holding| matches!(holding.role, Role::Receiving { .. }));
+        let is_needed = self.is_voter(ring) || has_claims || self.holds_up_a_replica;
         match self.admission {
             Admission::Granted => false,
-            Admission::AwaitedWithNewId => self.is_voter(ring) || has_claims,
+            Admission::AwaitedWithNewId => is_needed,
             // Each ring suspends what an old directory serves, also what it has just taken over.
-            Admission::AwaitedWithOldId => self.is_voter(ring) || has_claims || is_receiving,
+            Admission::AwaitedWithOldId => is_needed || is_receiving,
         }
     }
 
@@ -153,7 +165,8 @@ mod tests {
     }
 
     fn seat(node: u16, admission: Admission) -> Seat {
-        Seat { node: Some(NodeIndex(node)), directory: NodeId(7), admission }
+        let node = Some(NodeIndex(node));
+        Seat { node, directory: NodeId(7), admission, holds_up_a_replica: false }
     }
 
     #[test]
@@ -189,6 +202,17 @@ mod tests {
         assert!(!seat(1, AwaitedWithNewId).is_waiting(&ring(None), &receiving));
         assert!(seat(1, AwaitedWithOldId).is_waiting(&ring(None), &receiving));
         assert!(seat(1, AwaitedWithOldId).must_ask(&ring(None), &receiving));
+    }
+
+    #[test]
+    fn a_directory_that_may_not_deny_a_replica_asks_once_that_matters() {
+        for admission in [AwaitedWithNewId, AwaitedWithOldId, Granted] {
+            let idle = seat(1, admission);
+            assert_eq!(idle.may_deny(), admission == Granted);
+            assert!(!idle.must_ask(&ring(None), &[]));
+            let needed = Seat { holds_up_a_replica: true, ..idle };
+            assert_eq!(needed.must_ask(&ring(None), &[]), admission != Granted);
+        }
     }
 
     #[test]

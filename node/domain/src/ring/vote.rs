@@ -389,7 +389,8 @@ mod tests {
     use crate::ring::{Member, NodeIndex, planner};
 
     fn seat(node: usize, directory: NodeId) -> Seat {
-        Seat { node: Some(NodeIndex(node as u16)), directory, admission: Admission::Granted }
+        let node = Some(NodeIndex(node as u16));
+        Seat { node, directory, admission: Admission::Granted, holds_up_a_replica: false }
     }
 
     /// A message of the model, and the proposal that it belongs to.

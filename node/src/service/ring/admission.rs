@@ -5,6 +5,7 @@
 //! Each connection names the rings of its two ends, so the fork shows when they meet.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use rand::RngExt as _;
@@ -37,7 +38,17 @@ impl RingKeeper {
             // Evidence counts at once, however slow the disk is.
             admission = Admission::AwaitedWithOldId;
         }
-        Seat { node: view.me(), directory: engine.identity().node, admission }
+        let holds_up_a_replica = self.holds_up_a_replica.load(Ordering::Relaxed);
+        Seat { node: view.me(), directory: engine.identity().node, admission, holds_up_a_replica }
+    }
+
+    /// True if this directory [may deny](Seat::may_deny) a replica. If not, it asks to be admitted.
+    pub(super) fn try_to_deny(&self) -> bool {
+        let may_deny = self.seat(&self.view()).may_deny();
+        if !may_deny && !self.holds_up_a_replica.swap(true, Ordering::Relaxed) {
+            self.cluster.note_change();
+        }
+        may_deny
     }
 
     /// True while this node's directory needs an admission, and has none.

@@ -95,6 +95,8 @@ pub struct RingKeeper {
     /// False once this process must not join by itself. Held while it asks to join.
     may_join: Mutex<bool>,
     is_stopping: AtomicBool,
+    /// See [`Seat::holds_up_a_replica`].
+    holds_up_a_replica: AtomicBool,
     generation: OnceLock<Arc<Generation>>,
 }
 
@@ -119,6 +121,7 @@ impl RingKeeper {
             given_up: tokio::sync::Notify::new(),
             may_join: Mutex::new(true),
             is_stopping: AtomicBool::new(false),
+            holds_up_a_replica: AtomicBool::new(false),
             generation: OnceLock::new(),
         }
     }
@@ -418,6 +421,11 @@ impl RingKeeper {
                 partitions.pause_writes(want.partition);
             }
             verdicts.push(verdict);
+        }
+        for verdict in &mut verdicts {
+            if *verdict == Verdict::NotHolder && !self.try_to_deny() {
+                *verdict = Verdict::Busy;
+            }
         }
         rare::pause(event::RareSlowHandOver::NAME).await;
         if verdicts.contains(&Verdict::Given)

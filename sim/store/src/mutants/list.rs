@@ -400,6 +400,10 @@ const RINGS: &[Bug] = &[
         "an empty or old directory serves under any ring that it finds",
     ),
     ("unadmitted-directory-takes-over", "an old directory takes a replica, and drops it again"),
+    (
+        "unadmitted-directory-denies-a-replica",
+        "a replica that has moved on is taken for lost on the word of an emptied node",
+    ),
     ("old-copy-is-discarded", "an old directory deletes a replica that no other node has got"),
     ("unadmitted-home-is-a-fallback", "a home replica that is not admitted acks a hint of its key"),
     ("unadmitted-directory-votes", "a disk image votes on rings after it was recognized"),

@@ -96,8 +96,11 @@ impl Cluster {
         others.retain(|other| Some(*other) != seat.node && !not_holders.contains(other));
         // The first candidate comes last for a claim: the replica may move there meanwhile.
         let Some(other) = others.last().map(|other| place_of(ring, *other)) else {
-            self.nodes[node].directory.holding.take_orphan();
-            self.journal.note(RING, format!("{} serves replica {}", name(node), holding.replica.0));
+            if self.try_to_deny(node, ring) {
+                self.nodes[node].directory.holding.take_orphan();
+                let line = format!("{} serves replica {}", name(node), holding.replica.0);
+                self.journal.note(RING, line);
+            }
             return;
         };
         let mut attempt = None;
@@ -115,6 +118,13 @@ impl Cluster {
         self.call(node, other, HandOver::Wanted { ring: ring.number(), replica, attempt });
     }
 
+    /// True if `node` may say that it does not have the replica. If not, it asks to be admitted.
+    fn try_to_deny(&mut self, node: usize, ring: &Ring) -> bool {
+        let may_deny = self.seat(node, ring).may_deny();
+        self.process(node).holds_up_a_replica |= !may_deny;
+        may_deny
+    }
+
     pub(super) fn take_hand_over(&mut self, from: usize, node: usize, message: HandOver) {
         let Some(own) = self.ring(node) else { return };
         let directory = &mut self.nodes[node].directory;
@@ -124,6 +134,9 @@ impl Cluster {
                 let mut verdict = Verdict::Busy;
                 if ring == own.number() {
                     verdict = self.verdict(from, node, replica, attempt);
+                }
+                if verdict == Verdict::NotHolder && !self.try_to_deny(node, &own) {
+                    verdict = Verdict::Busy;
                 }
                 HandOver::Verdict { ring, token, verdict }
             }
