@@ -33,6 +33,17 @@ fn a_slow_exchange_sends_no_collected_key() {
     assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation());
 }
 
+/// The ballot for an era finishes a vote of the old one, whose number a node that is down knows.
+#[test]
+fn an_era_does_not_wait_for_a_node_that_has_left() {
+    let mut plan = ProtocolPlan::draw(Protocol::Ring, 1_019_970);
+    plan.episodes.truncate(4);
+    let (report, trace) = run(&plan, Keeping::Trace);
+    assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation());
+    let limit = "only a node that had left knows a later ring";
+    assert!(trace.iter().any(|line| line.raw.contains(limit)), "find another seed");
+}
+
 #[test]
 fn mutants_fail_in_their_checks_with_a_short_trace() {
     for (protocol, mutant, check) in [

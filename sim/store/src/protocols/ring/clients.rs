@@ -177,8 +177,15 @@ impl Cluster {
     }
 
     /// Checks the `ring` that was just decided as the successor of the one `before`. `known`: the
-    /// ring of each node when the proposal began.
-    pub(super) fn check_history(&mut self, before: &Ring, ring: &Ring, known: &[RingNumber]) {
+    /// ring of each node when the proposal began. `wants_era`: the ballot was for a new era, though
+    /// it may have had to finish a vote of the old one.
+    pub(super) fn check_history(
+        &mut self,
+        before: &Ring,
+        ring: &Ring,
+        known: &[RingNumber],
+        wants_era: bool,
+    ) {
         self.promises.parents.insert(ring.name().digest, before.name());
         let mut dropped: Option<(usize, RingNumber)> = None;
         for (at, earlier) in known.iter().enumerate() {
@@ -190,7 +197,7 @@ impl Cluster {
                 continue;
             }
             let is_new_era = ring.number().era > before.number().era;
-            if is_new_era && !may_have_later_ring(before, at) {
+            if (is_new_era || wants_era) && !may_have_later_ring(before, at) {
                 self.exceed_limit("only a node that had left knows a later ring");
             } else if is_new_era && *earlier <= before.number() {
                 self.exceed_limit("a ring spreads only after its voters were lost");

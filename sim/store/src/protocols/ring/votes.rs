@@ -277,6 +277,7 @@ impl Cluster {
             Turn::Decided(record) => {
                 let is_own = record == *proposing.proposal.record();
                 let before = proposing.present.clone();
+                let wants_era = proposing.proposal.record().number.era > before.number().era;
                 let known = std::mem::take(&mut proposing.known);
                 self.process(node).proposing = None;
                 let ring = Rc::new(Ring::new(record));
@@ -286,7 +287,7 @@ impl Cluster {
                         "all directories that accepted a ring are lost before it spreads",
                     );
                 }
-                self.check_history(&before, &ring, &known);
+                self.check_history(&before, &ring, &known, wants_era);
                 self.adopt(node, ring, is_own);
             }
             Turn::VoterIsBehind | Turn::Failed if proposing.ballots < BALLOTS_MAX => {
