@@ -23,8 +23,6 @@ pub struct Proposal {
     after: RingNumber,
     record: RingRecord,
     voters: Vec<NodeIndex>,
-    /// The voters of the record, should it have to begin an era. `None`: it must not.
-    era_voters: Option<Vec<Voter>>,
     /// The highest round that any voter has shown.
     round: u32,
     ballot: Ballot,
@@ -70,19 +68,12 @@ impl Proposal {
             record,
             election: Election::new(voters.len()),
             voters,
-            era_voters: None,
             round: 0,
             ballot: Ballot::default(),
             offered: None,
             missing: Vec::new(),
             reached: 0,
         }
-    }
-
-    /// Lets it begin an era, in which the voters have these directories. The caller knows that no
-    /// other member can have a later ring.
-    pub fn allow_era(&mut self, voters: Vec<Voter>) {
-        self.era_voters = Some(voters);
     }
 
     /// The record that it wants decided.
@@ -130,14 +121,26 @@ impl Proposal {
     }
 
     /// Takes all answers to the last question. Voters that did not respond are left out.
-    pub fn take(&mut self, answers: Vec<(NodeIndex, Answer)>) -> Turn {
+    ///
+    /// `era_voters` gives the present directories of the voters if an era may begin now: no other
+    /// member can have a later ring. What held when the proposal began does not count, since that
+    /// ring may have been decided, and its voters lost, between two ballots.
+    pub fn take(
+        &mut self,
+        answers: Vec<(NodeIndex, Answer)>,
+        era_voters: impl FnOnce() -> Option<Vec<Voter>>,
+    ) -> Turn {
         match self.offered.take() {
-            None => self.count_promises(answers),
+            None => self.count_promises(answers, era_voters),
             Some(offered) => self.count_accepts(offered, answers),
         }
     }
 
-    fn count_promises(&mut self, answers: Vec<(NodeIndex, Answer)>) -> Turn {
+    fn count_promises(
+        &mut self,
+        answers: Vec<(NodeIndex, Answer)>,
+        era_voters: impl FnOnce() -> Option<Vec<Voter>>,
+    ) -> Turn {
         self.missing.clone_from(&self.voters);
         self.missing.retain(|node| answers.iter().all(|(from, _)| from != node));
         self.reached = 0;
@@ -168,7 +171,8 @@ impl Proposal {
         }
         if self.election.is_forgotten()
             && (self.missing.is_empty() || mutant("era-begins-without-a-voter"))
-            && let Some(voters) = self.era_voters.take()
+            && self.record.number.era == self.after.era
+            && let Some(voters) = era_voters()
         {
             self.begin_era(&voters);
             return Turn::BeginsEra;

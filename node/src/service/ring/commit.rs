@@ -314,9 +314,10 @@ impl RingKeeper {
             return Err(CommitError::Outdated(after));
         }
         let mut proposal = Proposal::new(present, record, absent);
-        if self.may_begin_era() {
-            proposal.allow_era(admission::present_voters(present, |name| self.directory_of(name)));
-        }
+        let era_voters = || {
+            let directory = |name: &str| self.directory_of(name);
+            self.may_begin_era().then(|| admission::present_voters(present, directory))
+        };
         let mut dice = rng::fork("ballots");
         let began = time::now();
         let mut ballots = 0;
@@ -324,7 +325,7 @@ impl RingKeeper {
             let mut turn = Turn::Ask(proposal.begin(dice.next_u64()));
             while let Turn::Ask(question) = turn {
                 let answers = self.ask(&view, proposal.voters(), question).await;
-                turn = proposal.take(answers);
+                turn = proposal.take(answers, era_voters);
             }
             match turn {
                 Turn::Decided(decided) => {

@@ -44,6 +44,15 @@ fn an_era_does_not_wait_for_a_node_that_has_left() {
     assert!(trace.iter().any(|line| line.raw.contains(limit)), "find another seed");
 }
 
+/// Between two ballots of one proposal, a ring is decided and its voters are restored.
+#[test]
+fn an_era_waits_for_a_spare_node_that_is_cut_off_during_the_vote() {
+    let mut plan = ProtocolPlan::draw(Protocol::Ring, 2_011_260);
+    plan.episodes.truncate(3);
+    let (report, _) = run(&plan, Keeping::Nothing);
+    assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation());
+}
+
 #[test]
 fn mutants_fail_in_their_checks_with_a_short_trace() {
     for (protocol, mutant, check) in [

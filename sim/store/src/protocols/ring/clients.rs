@@ -10,7 +10,7 @@ use starling::domain::ring::handover::Role;
 use starling::domain::ring::{Ring, RingName, RingNumber};
 
 use super::super::name;
-use super::cluster::{Cluster, RING};
+use super::cluster::{Cluster, Node, RING};
 use super::votes::may_have_later_ring;
 use crate::oracle::{Check, Invariant};
 
@@ -37,6 +37,8 @@ pub(super) struct Promises {
     hints: BTreeMap<u64, usize>,
     /// The ring that each decided one followed, by the digest of its name.
     parents: BTreeMap<u64, RingName>,
+    /// The ring of each node when an era last began after a ring, by the digest of that one's name.
+    known_at_era: BTreeMap<u64, Vec<RingNumber>>,
     is_founded: bool,
     /// The directories that were replaced in this episode.
     losses: usize,
@@ -176,19 +178,20 @@ impl Cluster {
         });
     }
 
-    /// Checks the `ring` that was just decided as the successor of the one `before`. `known`: the
-    /// ring of each node when the proposal began. `wants_era`: the ballot was for a new era, though
-    /// it may have had to finish a vote of the old one.
-    pub(super) fn check_history(
-        &mut self,
-        before: &Ring,
-        ring: &Ring,
-        known: &[RingNumber],
-        wants_era: bool,
-    ) {
+    /// Takes note that a node has just decided to begin an era after the ring `before`.
+    pub(super) fn note_era(&mut self, before: &Ring) {
+        let number = |node: &Node| node.directory.ring.as_ref().map(|ring| ring.number());
+        let known = self.nodes.iter().map(|node| number(node).unwrap_or_default()).collect();
+        self.promises.known_at_era.insert(before.name().digest, known);
+    }
+
+    /// Checks the `ring` that was just decided as the successor of the one `before`. `wants_era`:
+    /// the ballot was for a new era, though it may have had to finish a vote of the old one.
+    pub(super) fn check_history(&mut self, before: &Ring, ring: &Ring, wants_era: bool) {
         self.promises.parents.insert(ring.name().digest, before.name());
+        let known = self.promises.known_at_era.get(&before.name().digest).cloned();
         let mut dropped: Option<(usize, RingNumber)> = None;
-        for (at, earlier) in known.iter().enumerate() {
+        for at in 0..self.nodes.len() {
             let Some(theirs) = self.nodes[at].directory.ring.as_ref().map(|ring| ring.name())
             else {
                 continue;
@@ -197,9 +200,10 @@ impl Cluster {
                 continue;
             }
             let is_new_era = ring.number().era > before.number().era;
+            let has_come_late = known.as_ref().is_some_and(|known| known[at] <= before.number());
             if (is_new_era || wants_era) && !may_have_later_ring(before, at) {
                 self.exceed_limit("only a node that had left knows a later ring");
-            } else if is_new_era && *earlier <= before.number() {
+            } else if is_new_era && has_come_late {
                 self.exceed_limit("a ring spreads only after its voters were lost");
             } else {
                 dropped = Some((at, theirs.number));

@@ -9,11 +9,11 @@ use starling::domain::ring::planner::{self, Changes};
 use starling::domain::ring::proposal::{Proposal, Turn};
 use starling::domain::ring::record::Voter;
 use starling::domain::ring::vote::{Answer, Question};
-use starling::domain::ring::{NodeIndex, Ring, RingNumber, RingRecord};
+use starling::domain::ring::{NodeIndex, Ring, RingRecord};
 use starling::runtime::time::Instant;
 
 use super::super::name;
-use super::cluster::{ANSWER_WITHIN, Cluster, Message, Node, RING, place_of};
+use super::cluster::{ANSWER_WITHIN, Cluster, Message, RING, place_of};
 use super::directories::member;
 use crate::dice::Die;
 
@@ -38,8 +38,6 @@ pub(super) struct Proposing {
     proposal: Proposal,
     /// The ring whose successor it is.
     present: Rc<Ring>,
-    /// The ring in each node's directory when it began.
-    known: Vec<RingNumber>,
     ballots: u32,
     /// The question that is out; `None`: it pauses between two ballots.
     asked: Option<Asked>,
@@ -179,25 +177,27 @@ impl Cluster {
         awaited
     }
 
+    /// The directories of the voters of `present`, if `node` may begin an era after that ring now.
+    fn era_voters(&self, node: usize, present: &Ring) -> Option<Vec<Voter>> {
+        let is_newer = |at: usize| {
+            self.reaches(node, at) && self.ring(at).is_some_and(|r| r.number() > present.number())
+        };
+        let mut awaited = self.awaited(node, present);
+        // Gossip may take a voter for live. The proposal has to notice that it is not.
+        awaited.retain(|at| !self.seat(*at, present).is_voter(present.record()));
+        if !awaited.is_empty() || (0..self.nodes.len()).any(is_newer) {
+            return None;
+        }
+        Some(admission::present_voters(present.record(), |name| self.heard_id(node, name)))
+    }
+
     fn propose(&mut self, node: usize, record: RingRecord, absent: &[NodeIndex]) {
         let Some(present) = self.ring(node) else { return };
         if self.process(node).proposing.is_some() {
             return;
         }
-        let mut proposal = Proposal::new(present.record(), record, absent);
-        let is_newer = |at: usize| {
-            self.reaches(node, at) && self.ring(at).is_some_and(|r| r.number() > present.number())
-        };
-        let mut awaited = self.awaited(node, &present);
-        // Gossip may take a voter for live. The proposal has to notice that it is not.
-        awaited.retain(|at| !self.seat(*at, &present).is_voter(present.record()));
-        if awaited.is_empty() && !(0..self.nodes.len()).any(is_newer) {
-            let heard = |name: &str| self.heard_id(node, name);
-            proposal.allow_era(admission::present_voters(present.record(), heard));
-        }
-        let number = |node: &Node| node.directory.ring.as_ref().map(|ring| ring.number());
-        let known = self.nodes.iter().map(|node| number(node).unwrap_or_default()).collect();
-        let proposing = Proposing { proposal, present, known, ballots: 0, asked: None };
+        let proposal = Proposal::new(present.record(), record, absent);
+        let proposing = Proposing { proposal, present, ballots: 0, asked: None };
         self.process(node).proposing = Some(proposing);
         self.begin_ballot(node);
     }
@@ -269,16 +269,19 @@ impl Cluster {
     }
 
     fn count_answers(&mut self, node: usize) {
+        let before = self.proposing(node).present.clone();
+        let era_voters = self.era_voters(node, &before);
         let proposing = self.proposing(node);
         let Some(Asked { answers, accepted_by, .. }) = proposing.asked.take() else { return };
-        match proposing.proposal.take(answers) {
+        match proposing.proposal.take(answers, || era_voters) {
             Turn::Ask(question) => self.ask_voters(node, &question),
-            Turn::BeginsEra => self.begin_ballot(node),
+            Turn::BeginsEra => {
+                self.note_era(&before);
+                self.begin_ballot(node);
+            }
             Turn::Decided(record) => {
                 let is_own = record == *proposing.proposal.record();
-                let before = proposing.present.clone();
                 let wants_era = proposing.proposal.record().number.era > before.number().era;
-                let known = std::mem::take(&mut proposing.known);
                 self.process(node).proposing = None;
                 let ring = Rc::new(Ring::new(record));
                 self.journal.note(RING, format!("{} decides ring {}", name(node), ring.number()));
@@ -287,7 +290,7 @@ impl Cluster {
                         "all directories that accepted a ring are lost before it spreads",
                     );
                 }
-                self.check_history(&before, &ring, &known, wants_era);
+                self.check_history(&before, &ring, wants_era);
                 self.adopt(node, ring, is_own);
             }
             Turn::VoterIsBehind | Turn::Failed if proposing.ballots < BALLOTS_MAX => {
