@@ -30,21 +30,26 @@ use starling_runtime::time::Instant;
 const FAR_ROUNDS: u64 = 5;
 
 /// The most heartbeats that a member sends only to other datacenters before it dies. Each pong has
-/// a new one. A member that runs has soon sent more.
+/// a new one. A member that runs has soon sent more. Of a remote member, `gossip.wide_factor` times
+/// as many may be missing here.
 const LATE_BEATS_MAX: u64 = 3;
 
 impl Machine {
-    /// True if the newest heartbeat of a member in the own datacenter may be from before its death,
-    /// and have come back through another datacenter. A member that runs raises its heartbeat in
-    /// each interval, so its silence here is too long for so few of them.
+    /// True if the newest heartbeat of a member may be from before its death, and have come by way
+    /// of another datacenter. A member that runs raises its heartbeat in each interval, so its
+    /// silence here is too long for so few of them.
     pub(super) fn is_late(&self, hash: u64, now: Instant) -> bool {
         let Some(entry) = self.members.get(hash) else { return false };
-        if entry.is_far || !entry.arrivals.heard || entry.record.version.beat.stopped() {
+        if !entry.arrivals.heard || entry.record.version.beat.stopped() {
             return false;
         }
+        if entry.is_far && mutant("late-heartbeat-revives-a-datacenter") {
+            return false;
+        }
+        let factor = entry.arrivals.factor;
         let silence = now.since(entry.arrivals.last);
-        (1..=LATE_BEATS_MAX).contains(&entry.late_beats)
-            && silence > self.options.interval * (entry.late_beats as u32 + 1)
+        (1..=LATE_BEATS_MAX * u64::from(factor)).contains(&entry.late_beats)
+            && silence > self.options.interval * (entry.late_beats as u32 + factor)
             && self.members.values().any(|other| other.is_far)
             && !mutant("late-heartbeat-is-a-sign-of-life")
     }

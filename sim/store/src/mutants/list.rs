@@ -310,6 +310,10 @@ const MEMBERSHIP: &[Bug] = &[
     ("down-members-stay-down", "a member that was down is never up again"),
     ("old-heartbeat-is-a-sign-of-life", "a heartbeat that is heard again counts as a sign of life"),
     (
+        "late-heartbeat-revives-a-datacenter",
+        "the last heartbeat of a silent datacenter comes late, and marks it up",
+    ),
+    (
         "late-heartbeat-is-a-sign-of-life",
         "a dead node's last heartbeat comes late, and marks it up",
     ),

@@ -252,3 +252,22 @@ fn last_record_of_a_dead_member_is_no_sign_of_life_when_it_comes_back_late() {
     assert_eq!(net.nodes[1].machine.info("node-0000").unwrap().generation, 2);
     assert_eq!(net.downs(0).iter().filter(|(_, slot)| *slot == 1).count(), 1);
 }
+
+#[test]
+fn last_heartbeat_of_a_lost_datacenter_is_no_sign_of_life_when_it_comes_late() {
+    let mut net = two_datacenters(2, 1, 1);
+    // Only node 1 hears the last heartbeats of node 2.
+    net.cuts.extend([(1, 0), (2, 0)]);
+    net.run_ms(4_000);
+    net.crash(2);
+    net.run_ms(40_000);
+    assert_eq!(net.health(0, 2), Health::Unreachable);
+    let known = |net: &Net, slot: usize| {
+        net.nodes[slot].machine.view("node-0002", net.now()).unwrap().heartbeat
+    };
+    assert!(known(&net, 0) < known(&net, 1));
+    net.cuts.clear();
+    net.run_ms(5_000);
+    assert_eq!(known(&net, 0), known(&net, 1));
+    assert_eq!(net.health(0, 2), Health::Unreachable);
+}
