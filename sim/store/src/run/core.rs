@@ -9,6 +9,7 @@
 //!   with a contract: it acks writes for the other nodes, and keeps hints
 //! outages end
 //!   all nodes see each other as up, then get their hints and the planted writes
+//!   when the ring is closed, all replicas get all keys of the phase
 //! ```
 //!
 //! It writes only keys of its own, so it repairs nothing that the nodes must repair. The
@@ -139,6 +140,14 @@ pub(super) async fn reunite(cluster: &Cluster, core: &mut Core) {
     core.waits.extend(caught_up.into_iter().chain(arrived));
     // They must stay up, too.
     sleep_until(core.until_ns + budget::calm_ns(plan)).await;
+}
+
+/// Waits until all replicas have all keys of the phase, once the cluster is healed and its ring is
+/// closed. A planted hint reaches one replica, and the others only by anti-entropy.
+pub(super) async fn spread(cluster: &Cluster, core: &mut Core) {
+    let plan = &cluster.plan;
+    let [_, repair] = catch_up(cluster, &plan.node_numbers(), keys(plan), 0).await;
+    core.waits.push(repair);
 }
 
 /// All keys that the phase may write.

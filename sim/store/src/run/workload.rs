@@ -187,6 +187,9 @@ impl run::Workload for Workload {
             Some(core) => future::join(healing, core::reunite(cluster, core)).await.0,
             None => healing.await,
         };
+        if let Some(core) = self.core.as_mut().filter(|_| stuck.is_empty()) {
+            core::spread(cluster, core).await;
+        }
         self.rings = changes.take().map(|changes| changes.take()).unwrap_or_default();
         if let Some(registers) = self.registers.as_mut().filter(|_| stuck.is_empty()) {
             stuck.extend(registers.finish().await.err().map(Finding::new));
