@@ -1,9 +1,9 @@
 //! Whether a data directory takes part in the ring.
 //!
 //! An empty or old directory may have forgotten rings, votes and hand-overs. The ring that it finds
-//! first may be from a node that is behind. So it serves none of the replicas that it claims, and
-//! has no vote, until a ring *admits* it. That ring must have been decided after the directory was
-//! replaced, so it descends from all that the directory has forgotten:
+//! first may be from a node that is behind. So it serves no replica, takes no part in a
+//! hand-over and has no vote, until a ring *admits* it. That ring must have been the newest after
+//! the directory was replaced, so it descends from all that the directory has forgotten:
 //!
 //! ```text
 //! n1, on a new disk                                 n2 and n3
@@ -12,17 +12,17 @@
 //!   takes ring 8, serves and votes
 //! ```
 //!
-//! The first ring names the directories of the [founders](super::founding). A new node that joins
-//! needs no admission for what a holder hands over to it, and the ring that ends its join names it.
+//! The first ring names the directories of the [founders](super::founding).
 //!
-//! No replica is taken for lost on the word of a directory that is not admitted. The one before it
-//! may have had that replica, and have handed it on under a later ring.
+//! A storage node that is no voter, such as one that joins, has no votes to forget. It needs no new
+//! ring, only the proof that its own is the newest: a majority of the voters responds to its
+//! [`inquiry`] that no vote on a successor has begun.
 //!
 //! If most voters wait, no majority is left. Then a [proposal](super::proposal) begins a new era.
 
 use super::handover::{Holding, Role};
 use super::record::Voter;
-use super::vote::Acceptor;
+use super::vote::{Acceptor, Answer, Ballot, Election, Question};
 use super::{NodeIndex, RingNumber, RingRecord};
 use crate::causality::NodeId;
 use starling_runtime::mutant;
@@ -48,8 +48,6 @@ pub struct Seat {
     pub directory: NodeId,
     /// Whether that is admitted.
     pub admission: Admission,
-    /// True once a hand-over has had to wait, since it [may not deny](Self::may_deny) a replica.
-    pub holds_up_a_replica: bool,
 }
 
 impl Seat {
@@ -67,27 +65,23 @@ impl Seat {
         is_admitted && self.voter(ring).is_some_and(is_named)
     }
 
-    /// True if it may say that it does not have a replica: to a node that looks for the holder, or
-    /// to itself, when all others have said so.
-    pub fn may_deny(self) -> bool {
-        self.admission == Admission::Granted || mutant("unadmitted-directory-denies-a-replica")
-    }
-
-    /// True if it must take no replica for now. `holdings`: what it holds.
+    /// True if it has a part in `ring`, and is not admitted. `holdings`: what it holds.
     pub fn is_waiting(self, ring: &RingRecord, holdings: &[Holding]) -> bool {
-        let has_claims = holdings.iter().any(|holding| holding.role == Role::Recovering);
-        let is_receiving =
-            holdings.iter().any(|holding| matches!(holding.role, Role::Receiving { .. }));
-        let is_needed = self.is_voter(ring) || has_claims || self.holds_up_a_replica;
-        match self.admission {
-            Admission::Granted => false,
-            Admission::AwaitedWithNewId => is_needed,
-            // Each ring suspends what an old directory serves, also what it has just taken over.
-            Admission::AwaitedWithOldId => is_needed || is_receiving,
+        let Some(node) = self.node else { return false };
+        if self.admission == Admission::Granted {
+            return false;
         }
+        let has_claims = holdings.iter().any(|holding| holding.role == Role::Recovering);
+        self.is_voter(ring) || has_claims || ring.storage_nodes().contains(&node)
     }
 
-    /// True if it has to propose a ring, for its replicas or for its vote.
+    /// True if it must not tell whether it has a replica. An earlier directory may have had that
+    /// one, and have handed it on under a later ring.
+    pub fn is_in_doubt(self) -> bool {
+        self.admission != Admission::Granted && !mutant("unadmitted-directory-denies-a-replica")
+    }
+
+    /// True if it has to ask for an admission, for its replicas or for its vote.
     pub fn must_ask(self, ring: &RingRecord, holdings: &[Holding]) -> bool {
         let lacks_vote = self.is_voter(ring) && !self.has_vote(ring);
         (lacks_vote || self.is_waiting(ring, holdings)) && !mutant("directory-never-asks")
@@ -148,25 +142,51 @@ pub fn renewal(ring: &RingRecord, present: impl Fn(&str) -> Option<NodeId>) -> R
     RingRecord { number: ring.number.next(), voters: present_voters(ring, present), ..ring.clone() }
 }
 
+/// Asks a voter whether a vote on the successor of `ring` has begun. It has the lowest ballot, so
+/// it changes nothing at the voter, and disturbs no proposal.
+pub fn inquiry(ring: &RingRecord) -> Question {
+    Question { after: ring.number, ballot: Ballot::default(), record: None }
+}
+
+/// True if the `answers` to an [`inquiry`] prove that `ring` had no successor when it was sent.
+pub fn is_newest(ring: &RingRecord, answers: Vec<(NodeIndex, Answer)>) -> bool {
+    if mutant("any-ring-admits-a-joining-node") {
+        return true;
+    }
+    let mut election = Election::new(ring.voters.len());
+    for (_, answer) in answers {
+        match answer {
+            Answer::Promised(None) => election.promised(None),
+            Answer::NoVoter => election.lost(),
+            Answer::Promised(Some(_))
+            | Answer::Accepted
+            | Answer::Refused(_)
+            | Answer::OtherRing(_) => {}
+        }
+    }
+    election.proposal(ring).is_some()
+}
+
 #[cfg(test)]
 mod tests {
     use super::Admission::{AwaitedWithNewId, AwaitedWithOldId, Granted};
     use super::*;
-    use crate::ring::vote::{Answer, Ballot, Question};
-    use crate::ring::{Member, ReplicaId, planner};
+    use crate::ring::planner::{self, Changes};
+    use crate::ring::{Member, ReplicaId};
+
+    fn member(name: &str) -> Member {
+        Member { name: name.into(), zone: String::new(), datacenter: String::new(), vnodes: 1 }
+    }
 
     /// The only voter has the directory `named`.
     fn ring(named: Option<u64>) -> RingRecord {
-        let member =
-            Member { name: "n1".into(), zone: String::new(), datacenter: String::new(), vnodes: 1 };
-        let mut ring = planner::found(&[member], 1, 1).unwrap();
+        let mut ring = planner::found(&[member("n1")], 1, 1).unwrap();
         ring.voters[0].folder = named.map(NodeId);
         ring
     }
 
     fn seat(node: u16, admission: Admission) -> Seat {
-        let node = Some(NodeIndex(node));
-        Seat { node, directory: NodeId(7), admission, holds_up_a_replica: false }
+        Seat { node: Some(NodeIndex(node)), directory: NodeId(7), admission }
     }
 
     #[test]
@@ -187,31 +207,37 @@ mod tests {
     }
 
     #[test]
-    fn another_node_asks_only_for_replicas_that_it_claims() {
-        let joining = seat(1, AwaitedWithNewId);
-        let mut holding = Holding::serving(ReplicaId(0));
-        assert!(!joining.must_ask(&ring(None), &[holding, Holding::FREE]));
-        holding.suspend();
-        assert!(joining.must_ask(&ring(None), &[holding, Holding::FREE]));
-    }
-
-    #[test]
-    fn only_a_new_directory_receives_without_an_admission() {
-        let receiving =
-            [Holding { replica: ReplicaId(0), role: Role::Receiving { attempt: None } }];
-        assert!(!seat(1, AwaitedWithNewId).is_waiting(&ring(None), &receiving));
-        assert!(seat(1, AwaitedWithOldId).is_waiting(&ring(None), &receiving));
-        assert!(seat(1, AwaitedWithOldId).must_ask(&ring(None), &receiving));
-    }
-
-    #[test]
-    fn a_directory_that_may_not_deny_a_replica_asks_once_that_matters() {
+    fn a_node_without_a_vote_asks_if_it_stores_data_or_claims_a_replica() {
+        let changes = Changes { join: vec![member("n2")], ..Changes::default() };
+        let joined = planner::plan(&ring(None), &changes).unwrap();
+        let mut claim = Holding::serving(ReplicaId(0));
+        claim.suspend();
         for admission in [AwaitedWithNewId, AwaitedWithOldId, Granted] {
-            let idle = seat(1, admission);
-            assert_eq!(idle.may_deny(), admission == Granted);
-            assert!(!idle.must_ask(&ring(None), &[]));
-            let needed = Seat { holds_up_a_replica: true, ..idle };
-            assert_eq!(needed.must_ask(&ring(None), &[]), admission != Granted);
+            let other = seat(1, admission);
+            let must_ask = admission != Granted;
+            assert_eq!(other.is_in_doubt(), must_ask);
+            assert_eq!(other.must_ask(&joined, &[]), must_ask);
+            assert_eq!(other.must_ask(&ring(None), &[claim]), must_ask);
+            assert!(!other.must_ask(&ring(None), &[Holding::FREE]));
+        }
+    }
+
+    #[test]
+    fn an_inquiry_changes_nothing_and_needs_a_majority_without_a_vote() {
+        let present = planner::found(&["n1", "n2", "n3"].map(member), 1, 1).unwrap();
+        let mut acceptors = vec![Acceptor::default(); 3];
+        for (at, is_still_newest) in [(0, true), (1, false)] {
+            let ballot = Ballot::new(1, 1, false);
+            let prepare = Question { ballot, ..inquiry(&present) };
+            acceptors[usize::from(at)].answer(prepare, &present, seat(at, Granted));
+            let before = acceptors.clone();
+            let mut answers = Vec::new();
+            for (node, acceptor) in (0..).zip(&mut acceptors) {
+                let answer = acceptor.answer(inquiry(&present), &present, seat(node, Granted));
+                answers.push((NodeIndex(node), answer));
+            }
+            assert_eq!(acceptors, before);
+            assert_eq!(is_newest(&present, answers), is_still_newest, "{at}");
         }
     }
 

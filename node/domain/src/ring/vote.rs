@@ -389,8 +389,7 @@ mod tests {
     use crate::ring::{Member, NodeIndex, planner};
 
     fn seat(node: usize, directory: NodeId) -> Seat {
-        let node = Some(NodeIndex(node as u16));
-        Seat { node, directory, admission: Admission::Granted, holds_up_a_replica: false }
+        Seat { node: Some(NodeIndex(node as u16)), directory, admission: Admission::Granted }
     }
 
     /// A message of the model, and the proposal that it belongs to.

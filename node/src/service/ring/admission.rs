@@ -1,11 +1,11 @@
-//! Proposes the ring that [admits](crate::domain::ring::admission) this node's data directory.
+//! Asks for the [admission](crate::domain::ring::admission) of this node's data directory.
 //!
-//! The same proposal ends a *fork*: two different rings with one number. Votes cannot prevent one
-//! if all nodes that knew a ring are away while the others are founded again or run on disk images.
-//! Each connection names the rings of its two ends, so the fork shows when they meet.
+//! The proposal that admits a voter also ends a *fork*: two different rings with one number. Votes
+//! cannot prevent one if all nodes that knew a ring are away while the others are founded again or
+//! run on disk images. Each connection names the rings of its two ends, so the fork shows when they
+//! meet.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use rand::RngExt as _;
@@ -14,6 +14,7 @@ use super::RingKeeper;
 use crate::domain::causality::NodeId;
 use crate::domain::event;
 use crate::domain::membership::Health;
+use crate::domain::ring::NodeIndex;
 use crate::domain::ring::admission::{self, Admission, Seat};
 use crate::runtime::{mutant, rng, time};
 use crate::service::cluster::View;
@@ -38,17 +39,7 @@ impl RingKeeper {
             // Evidence counts at once, however slow the disk is.
             admission = Admission::AwaitedWithOldId;
         }
-        let holds_up_a_replica = self.holds_up_a_replica.load(Ordering::Relaxed);
-        Seat { node: view.me(), directory: engine.identity().node, admission, holds_up_a_replica }
-    }
-
-    /// True if this directory [may deny](Seat::may_deny) a replica. If not, it asks to be admitted.
-    pub(super) fn try_to_deny(&self) -> bool {
-        let may_deny = self.seat(&self.view()).may_deny();
-        if !may_deny && !self.holds_up_a_replica.swap(true, Ordering::Relaxed) {
-            self.cluster.note_change();
-        }
-        may_deny
+        Seat { node: view.me(), directory: engine.identity().node, admission }
     }
 
     /// True while this node's directory needs an admission, and has none.
@@ -96,7 +87,7 @@ impl RingKeeper {
         awaited
     }
 
-    /// Proposes a ring whenever this directory needs one, or a fork has shown. Never returns.
+    /// Asks whenever this directory needs an admission, and ends forks. Never returns.
     pub(super) async fn seek_admission(self: Arc<Self>) {
         let mut dice = rng::fork("admission");
         let mut pause = PAUSE_MIN;
@@ -109,7 +100,7 @@ impl RingKeeper {
                     tracing::info!("the data directory is new or old: asking to be admitted");
                 }
                 has_asked = true;
-                self.propose_renewal(&view).await;
+                self.ask_for_admission(&view, pause == LOOK_EVERY).await;
                 // After a restore, many nodes ask at once.
                 time::sleep(dice.random_range(pause / 2..=pause)).await;
                 pause = LOOK_EVERY.min(2 * pause);
@@ -147,6 +138,25 @@ impl RingKeeper {
             return false;
         }
         seat.must_ask(view.ring().record(), &self.replica.partitions().holdings())
+    }
+
+    /// Asks once. A node that is no voter proposes a ring only if it `has_waited` in vain: a vote
+    /// that its proposer has given up blocks each inquiry.
+    async fn ask_for_admission(&self, view: &View, has_waited: bool) {
+        let ring = view.ring().record();
+        if self.seat(view).is_voter(ring) {
+            return self.propose_renewal(view).await;
+        }
+        let voters: Vec<NodeIndex> = ring.voters.iter().map(|voter| voter.node).collect();
+        let answers = self.ask(view, &voters, admission::inquiry(ring)).await;
+        if admission::is_newest(ring, answers) {
+            let _unchanged = self.acceptor.lock().await;
+            if let Err(error) = self.admit().await {
+                tracing::warn!(%error, "cannot write the admission: trying again");
+            }
+        } else if has_waited {
+            self.propose_renewal(view).await;
+        }
     }
 
     /// Proposes the ring of `view` again under the next number, with the present directories.

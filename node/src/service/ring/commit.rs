@@ -358,7 +358,7 @@ impl RingKeeper {
     }
 
     /// Asks all `voters` of the ring of `view`. Those that do not answer are missing in the result.
-    async fn ask(
+    pub(super) async fn ask(
         &self,
         view: &crate::service::cluster::View,
         voters: &[NodeIndex],

@@ -139,7 +139,7 @@ pub(crate) async fn find_ring(
     let mut holdings = first_holdings(&ring, me, has_data.then_some(&before[..]));
     let awaited =
         if has_new_id { Admission::AwaitedWithNewId } else { Admission::AwaitedWithOldId };
-    let seat = Seat { node: me, directory: folder, admission: awaited, holds_up_a_replica: false };
+    let seat = Seat { node: me, directory: folder, admission: awaited };
     let admission = seat.begin(ring.record(), &mut holdings);
     engine.set_admission(admission).await.map_err(FoundingError::Write)?;
     let acceptor = Acceptor::default();

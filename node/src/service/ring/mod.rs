@@ -95,8 +95,6 @@ pub struct RingKeeper {
     /// False once this process must not join by itself. Held while it asks to join.
     may_join: Mutex<bool>,
     is_stopping: AtomicBool,
-    /// See [`Seat::holds_up_a_replica`].
-    holds_up_a_replica: AtomicBool,
     generation: OnceLock<Arc<Generation>>,
 }
 
@@ -121,7 +119,6 @@ impl RingKeeper {
             given_up: tokio::sync::Notify::new(),
             may_join: Mutex::new(true),
             is_stopping: AtomicBool::new(false),
-            holds_up_a_replica: AtomicBool::new(false),
             generation: OnceLock::new(),
         }
     }
@@ -383,6 +380,9 @@ impl RingKeeper {
         let Some(node) = ring.index_of(by).filter(|_| request.ring == ring.number()) else {
             return Err(partitions.not_holder());
         };
+        if self.seat(&view).is_in_doubt() {
+            return Ok(vec![Verdict::Busy; request.wants.len()]);
+        }
         let TakeOver { folder, token, pause_writes, wants, .. } = request;
         let by = Receiver { node, folder, token };
         partitions.check_damage(self.replica.engine());
@@ -421,11 +421,6 @@ impl RingKeeper {
                 partitions.pause_writes(want.partition);
             }
             verdicts.push(verdict);
-        }
-        for verdict in &mut verdicts {
-            if *verdict == Verdict::NotHolder && !self.try_to_deny() {
-                *verdict = Verdict::Busy;
-            }
         }
         rare::pause(event::RareSlowHandOver::NAME).await;
         if verdicts.contains(&Verdict::Given)

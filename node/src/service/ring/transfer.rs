@@ -296,11 +296,11 @@ impl Mover {
     /// That is known under `ring`. False: it has taken none.
     async fn take_orphans(&self, partitions: &[u32], ring: RingNumber) -> bool {
         let keeper = &self.keeper;
-        if !keeper.try_to_deny() || !self.fencing.is_complete(keeper).await {
+        if keeper.awaits_admission() || !self.fencing.is_complete(keeper).await {
             return false;
         }
         let acceptor = keeper.acceptor.lock().await;
-        if keeper.view().ring().number() != ring || !keeper.try_to_deny() {
+        if keeper.view().ring().number() != ring || keeper.awaits_admission() {
             return false;
         }
         let take = |_, holding: &mut Holding| holding.take_orphan();

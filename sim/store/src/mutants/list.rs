@@ -408,6 +408,7 @@ const RINGS: &[Bug] = &[
         "unadmitted-directory-denies-a-replica",
         "a replica that has moved on is taken for lost on the word of an emptied node",
     ),
+    ("any-ring-admits-a-joining-node", "a node without a vote trusts the first ring that it finds"),
     ("old-copy-is-discarded", "an old directory deletes a replica that no other node has got"),
     ("unadmitted-home-is-a-fallback", "a home replica that is not admitted acks a hint of its key"),
     ("unadmitted-directory-votes", "a disk image votes on rings after it was recognized"),

@@ -70,8 +70,6 @@ pub(super) struct Process {
     pub(super) proposing: Option<Proposing>,
     /// The nodes that have said, under the present ring, that they do not hold its replica.
     pub(super) not_holders: BTreeSet<NodeIndex>,
-    /// See [`Seat::holds_up_a_replica`].
-    pub(super) holds_up_a_replica: bool,
     /// Until when it waits for the answer about a hand-over.
     pub(super) waits_until: Instant,
 }
@@ -180,13 +178,9 @@ impl Cluster {
     }
 
     pub(super) fn seat(&self, node: usize, ring: &Ring) -> Seat {
-        let Node { directory, process, .. } = &self.nodes[node];
-        Seat {
-            node: ring.index_of(&name(node)),
-            directory: directory.id,
-            admission: directory.admission,
-            holds_up_a_replica: process.as_ref().is_some_and(|process| process.holds_up_a_replica),
-        }
+        let directory = &self.nodes[node].directory;
+        let admission = directory.admission;
+        Seat { node: ring.index_of(&name(node)), directory: directory.id, admission }
     }
 
     /// The process of a node that runs.

@@ -246,7 +246,7 @@ impl Cluster {
         }
     }
 
-    fn admit(&mut self, node: usize) {
+    pub(super) fn admit(&mut self, node: usize) {
         let admission = &mut self.nodes[node].directory.admission;
         if std::mem::take(admission) != Admission::Granted {
             self.journal.note(RING, format!("{} is admitted", name(node)));

@@ -31,6 +31,7 @@ const EPISODES: &[Episode<Cluster>] = &[
     (4, ("one_replaced", one_replaced)),
     (4, ("several_replaced", several_replaced)),
     (1, ("replaced_in_a_hand_over", replaced_in_a_hand_over)),
+    (1, ("replaced_behind_a_split", replaced_behind_a_split)),
     (1, ("node_stays_away", node_stays_away)),
     (1, ("unrecognized_images", unrecognized_images)),
 ];
@@ -83,6 +84,44 @@ fn replaced_in_a_hand_over(cluster: &mut Cluster, die: &mut Die) {
     }
     storm(cluster, die);
     heal(cluster);
+}
+
+/// A node is cut off before or after its hand-over, and misses the next changes. The giver of a
+/// later hand-over gets another directory, and then meets only the node that is behind.
+fn replaced_behind_a_split(cluster: &mut Cluster, die: &mut Die) {
+    cluster.begin_episode(die);
+    let behind = if die.chance(50) {
+        change_until(cluster, die, Cluster::receiver)
+    } else {
+        let giver = change_until(cluster, die, Cluster::giver);
+        cluster.run_until(Duration::from_secs(2), |cluster| cluster.giver().is_none());
+        giver
+    };
+    if let Some(behind) = behind {
+        cluster.split(&[behind]);
+        if let Some(giver) = change_until(cluster, die, Cluster::giver) {
+            cluster.run_for(Duration::from_millis(die.magnitude(100, 2_000)));
+            cluster.split(&[behind, giver]);
+            cluster.replace(giver, die.pick(RECOGNIZED));
+        }
+    }
+    cluster.run_for(Duration::from_secs(4));
+    heal(cluster);
+}
+
+/// Asks for a few changes of the ring, until `find` has a node.
+fn change_until(
+    cluster: &mut Cluster,
+    die: &mut Die,
+    find: fn(&Cluster) -> Option<usize>,
+) -> Option<usize> {
+    for _ in 0..8 {
+        cluster.ask_for_change(die.index(cluster.nodes.len()), die);
+        if cluster.run_until(Duration::from_secs(1), |cluster| find(cluster).is_some()) {
+            break;
+        }
+    }
+    find(cluster)
 }
 
 /// Directories are replaced while a node is down, which an operator does not wait for.

@@ -9,7 +9,7 @@ use starling::domain::ring::{NodeIndex, ReplicaId, Ring, RingNumber};
 use starling::service::ring::{wanted, wanted_only_here};
 
 use super::super::name;
-use super::cluster::{ANSWER_WITHIN, Cluster, Message, PARTITION, RING, place_of};
+use super::cluster::{ANSWER_WITHIN, Cluster, Message, Node, PARTITION, RING, place_of};
 
 pub(super) enum HandOver {
     /// `attempt`: the receiver with its copy; `None`: it only asks whether the replica is held.
@@ -76,6 +76,18 @@ impl Cluster {
         None
     }
 
+    /// The giver of such a hand-over.
+    pub(super) fn giver(&self) -> Option<usize> {
+        self.open_hand_over().map(|(giver, _)| giver)
+    }
+
+    /// A node that is to take a replica over.
+    pub(super) fn receiver(&self) -> Option<usize> {
+        let is_receiving =
+            |node: &Node| matches!(node.directory.holding.role, Role::Receiving { .. });
+        self.nodes.iter().position(is_receiving)
+    }
+
     fn call(&mut self, node: usize, other: usize, request: HandOver) {
         if self.reaches(node, other) {
             self.process(node).waits_until = self.journal.now() + ANSWER_WITHIN;
@@ -96,11 +108,8 @@ impl Cluster {
         others.retain(|other| Some(*other) != seat.node && !not_holders.contains(other));
         // The first candidate comes last for a claim: the replica may move there meanwhile.
         let Some(other) = others.last().map(|other| place_of(ring, *other)) else {
-            if self.try_to_deny(node, ring) {
-                self.nodes[node].directory.holding.take_orphan();
-                let line = format!("{} serves replica {}", name(node), holding.replica.0);
-                self.journal.note(RING, line);
-            }
+            self.nodes[node].directory.holding.take_orphan();
+            self.journal.note(RING, format!("{} serves replica {}", name(node), holding.replica.0));
             return;
         };
         let mut attempt = None;
@@ -118,13 +127,6 @@ impl Cluster {
         self.call(node, other, HandOver::Wanted { ring: ring.number(), replica, attempt });
     }
 
-    /// True if `node` may say that it does not have the replica. If not, it asks to be admitted.
-    fn try_to_deny(&mut self, node: usize, ring: &Ring) -> bool {
-        let may_deny = self.seat(node, ring).may_deny();
-        self.process(node).holds_up_a_replica |= !may_deny;
-        may_deny
-    }
-
     pub(super) fn take_hand_over(&mut self, from: usize, node: usize, message: HandOver) {
         let Some(own) = self.ring(node) else { return };
         let directory = &mut self.nodes[node].directory;
@@ -132,11 +134,8 @@ impl Cluster {
             HandOver::Wanted { ring, replica, attempt } => {
                 let token = attempt.as_ref().map(|(receiver, _)| receiver.token);
                 let mut verdict = Verdict::Busy;
-                if ring == own.number() {
+                if ring == own.number() && !self.seat(node, &own).is_in_doubt() {
                     verdict = self.verdict(from, node, replica, attempt);
-                }
-                if verdict == Verdict::NotHolder && !self.try_to_deny(node, &own) {
-                    verdict = Verdict::Busy;
                 }
                 HandOver::Verdict { ring, token, verdict }
             }

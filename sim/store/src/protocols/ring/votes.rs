@@ -127,7 +127,9 @@ impl Cluster {
             && self.ring(other).is_some_and(|theirs| {
                 theirs.number() == ring.number() && theirs.name() != ring.name()
             });
-        if must_ask && self.die.chance(30) || is_forked && self.die.chance(10) {
+        if must_ask && !seat.is_voter(ring.record()) && self.die.chance(90) {
+            self.inquire(node, &ring);
+        } else if must_ask && self.die.chance(30) || is_forked && self.die.chance(10) {
             let record = admission::renewal(ring.record(), |name| self.heard_id(node, name));
             self.propose(node, record, &[]);
         } else if let Some(record) = accepted {
@@ -139,6 +141,27 @@ impl Cluster {
             && let Some(record) = self.closed(node, &ring)
         {
             self.propose(node, record, &[]);
+        }
+    }
+
+    /// Admits `node` if the voters tell it that its `ring` is the newest. That takes no time, and
+    /// some answers are lost.
+    fn inquire(&mut self, node: usize, ring: &Ring) {
+        let mut answers = Vec::new();
+        for voter in &ring.record().voters {
+            let at = place_of(ring, voter.node);
+            if self.reaches(node, at)
+                && self.die.chance(80)
+                && let Some(theirs) = self.ring(at)
+            {
+                let seat = self.seat(at, &theirs);
+                let acceptor = &mut self.nodes[at].directory.acceptor;
+                let question = admission::inquiry(ring.record());
+                answers.push((voter.node, acceptor.answer(question, theirs.record(), seat)));
+            }
+        }
+        if admission::is_newest(ring.record(), answers) {
+            self.admit(node);
         }
     }
 
