@@ -21,8 +21,8 @@ pub enum MustStop {
     },
     /// An operator has given it up while it was away.
     #[error(
-        "the other nodes have given {name} up with --lost, or have removed it and lost most of \
-         their data folders, so this node stops. Its data folder {folder} may have the only copies \
+        "the other nodes have given {name} up with --lost, or have removed it and begun a \
+         new era without it, so this node stops. Its data folder {folder} may have the only copies \
          of some keys: keep it until you know that nothing is missing. To use the machine again, \
          start it with an empty folder"
     )]

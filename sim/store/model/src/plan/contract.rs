@@ -112,7 +112,11 @@ impl ClusterPlan {
 
     /// True if the ring may have to go on without a majority of its voters' promises.
     pub fn may_lose_voters(&self) -> bool {
-        !self.is_within_budget() || self.changes.iter().any(|change| !change.lost.is_empty())
+        // An operator goes on without the nodes of an outage, if another one waits to be admitted.
+        let may_go_on_without = !self.outages.is_empty() && !self.losses().0.is_empty();
+        !self.is_within_budget()
+            || may_go_on_without
+            || self.changes.iter().any(|change| !change.lost.is_empty())
     }
 
     /// The nodes that may lose their directories, and those that may lose any data.

@@ -34,7 +34,8 @@ impl Faults {
     /// once the ring has lost its voters.
     pub(in crate::run) fn await_given_up(&self, node: NodeNo) {
         self.at_each_end(node, move |faults| {
-            let eras = trace::count(events::node::EraBegun::NAME);
+            let eras = trace::count(events::node::EraBegun::NAME)
+                + trace::count(events::WentOnWithout::NAME);
             if Process::latest(faults.cluster.node_machine(node)).ended(Exit::GivenUp)
                 && has_lost_voters(&faults.cluster.plan.changes, eras)
             {
@@ -95,8 +96,8 @@ impl Faults {
     }
 }
 
-/// True if an operator declares nodes lost, or nodes have begun `eras` since most voters had new
-/// directories. Otherwise a removed node must go on without its data.
+/// True if an operator declares nodes lost, or `eras` have begun since most voters were missing
+/// or had new directories. Otherwise a removed node must go on without its data.
 fn has_lost_voters(changes: &[RingChange], eras: u64) -> bool {
     eras > 0 || changes.iter().any(|change| !change.lost.is_empty())
 }
