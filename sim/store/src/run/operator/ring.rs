@@ -421,7 +421,7 @@ async fn insist(
     // Since when `--lost` has been possible.
     let mut possible_ns = starling_world::now();
     for address in nodes.iter().cycle() {
-        match attempt(cluster, *address, &change, least).await {
+        match attempt((cluster, faults), *address, &change, least).await {
             Ok(ring) => return ring,
             Err(why) => {
                 refused_up += u32::from(why.has(Code::NodeUp));
@@ -476,7 +476,7 @@ fn are_alone_down(cluster: &Cluster, faults: &Faults, lost: &[NodeNo], from_ns: 
 
 /// Asks the node at `address` for the change. Returns the number of the ring in which it is made.
 async fn attempt(
-    cluster: &Cluster,
+    (cluster, faults): (&Cluster, &Faults),
     address: SocketAddr,
     change: &RingChange,
     least: u64,
@@ -531,7 +531,7 @@ async fn attempt(
         trace::add(events::RingAdviceFollowed.pack());
     }
     let plan = wish.plan(&mut client).await?;
-    destroy(cluster, &change.lost)?;
+    destroy(cluster, faults, &change.lost)?;
     let made = wish.commit(&mut client, &plan).await?;
     if stays {
         return Err(Refusal::because("its ring is open"));
@@ -549,14 +549,14 @@ async fn attempt(
 
 /// Empties the disks of the `lost` nodes, since `--lost` is for machines that are gone for good.
 /// Fails if one runs: the cluster may only be unable to reach it.
-fn destroy(cluster: &Cluster, lost: &[NodeNo]) -> Result<(), Refusal> {
+fn destroy(cluster: &Cluster, faults: &Faults, lost: &[NodeNo]) -> Result<(), Refusal> {
     if let Some(node) = lost.iter().find(|node| machine::is_running(cluster.node_machine(**node))) {
         return Err(Refusal::because(format!("{node} runs, so it is not lost")).with(Code::NodeUp));
     }
     for node in lost.iter().filter(|node| disk::used(cluster.node_machine(**node)) > 0) {
         disk::wipe(cluster.node_machine(*node));
         let (fault, end_ns) = (Effect::RolledBack.on(*node), starling_world::now());
-        cluster.log(Disturbance { fault, start_ns: 0, end_ns });
+        faults.log(Disturbance { fault, start_ns: 0, end_ns });
     }
     Ok(())
 }
