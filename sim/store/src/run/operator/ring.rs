@@ -25,8 +25,9 @@ use crate::machine::NodeNo;
 use crate::plan::extras::Adjustment;
 use crate::plan::{ClusterPlan, RingChange};
 
+pub(super) use self::refusal::Code;
 pub(crate) use self::refusal::Refusal;
-use self::refusal::{Code, Remedy};
+use self::refusal::Remedy;
 use self::wish::Wish;
 use crate::run::cluster::encryption::{Caller, client};
 use crate::run::cluster::faults::Faults;

@@ -9,7 +9,7 @@ use crate::machine::NodeNo;
 /// The codes of `node/docs/operations-reference.md#refusals` that an operator acts on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Code {
+pub(in crate::run) enum Code {
     DataMoving,
     NodeUp,
     NoVoterLeft,
@@ -65,7 +65,7 @@ impl Refusal {
         !self.codes.is_empty()
     }
 
-    pub(super) fn has(&self, code: Code) -> bool {
+    pub(in crate::run) fn has(&self, code: Code) -> bool {
         self.codes.contains(&code)
     }
 }
