@@ -187,7 +187,9 @@ impl run::Workload for Workload {
             Some(core) => future::join(healing, core::reunite(cluster, core)).await.0,
             None => healing.await,
         };
-        if let Some(core) = self.core.as_mut().filter(|_| stuck.is_empty()) {
+        if stuck.is_empty()
+            && let Some(core) = &mut self.core
+        {
             core::spread(cluster, core).await;
         }
         self.rings = changes.take().map(|changes| changes.take()).unwrap_or_default();
