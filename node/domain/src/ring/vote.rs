@@ -55,7 +55,7 @@ impl Ballot {
         Self { round, proposer }
     }
 
-    /// True if voters answer that have lost their promises.
+    /// True if nodes answer that have no vote.
     fn begins_anew(self) -> bool {
         self.proposer & Self::ANEW != 0
     }
@@ -128,8 +128,10 @@ impl Acceptor {
         if after != present.number {
             return Answer::OtherRing(present.number);
         }
-        let may_vote =
-            if ballot.begins_anew() { me.is_voter(present) } else { me.has_vote(present) };
+        // The proposer of an era chooses who takes part. After a fork, this node's ring may even
+        // have other voters than the proposer's.
+        let takes_part = me.is_voter(present) || !mutant("only-voters-begin-an-era");
+        let may_vote = if ballot.begins_anew() { takes_part } else { me.has_vote(present) };
         if !may_vote {
             return Answer::NoVoter;
         }
@@ -561,6 +563,10 @@ mod tests {
         };
         assert_eq!(ask(false), Answer::NoVoter);
         assert_eq!(ask(true), Answer::Promised(None));
+        let ballot = Ballot::new(2, 7, true);
+        let question = Question { after: present.number, ballot, record: None };
+        let spare = Seat { node: None, ..seat(0, NodeId(2)) };
+        assert_eq!(acceptor.answer(question, &present, spare), Answer::Promised(None));
         let mut election = Election::new(1);
         assert!(!election.is_forgotten());
         election.lost();
