@@ -254,7 +254,8 @@ async fn commit(args: &CommitArgs) -> Result<Exit, Failure> {
         (Some(after), Some(digest)) => commit_plan(node, &asked, after, digest).await?,
         _ => change(node, &asked).await?,
     }
-    if args.no_wait {
+    // `--without` moves no data, and an open change cannot end while its nodes are missing.
+    if args.no_wait || !asked.without.is_empty() {
         return Ok(Exit::Ok);
     }
     watch::follow(node, false).await
