@@ -410,6 +410,37 @@ fn restored_majority_waits_for_the_node_that_knows_a_later_bucket() {
 }
 
 #[test]
+fn going_on_without_most_voters_admits_a_joining_node_too() {
+    task::block_on(1, async {
+        let mut processes = cluster(3).await;
+        processes.each_key(Method::PUT, 0..20).await;
+        processes.add("").await;
+        // The ring cannot close without n2, so n3 gets no vote.
+        processes.kill(2);
+        processes.until_printed(0, "cluster commit --join n3 --no-wait", "committed").await;
+        processes.kill(1);
+        processes.kill(3);
+        std::fs::remove_dir_all(processes.folder.path().join("data0-3")).unwrap();
+        processes.boot(3);
+        processes.until_printed(0, "status", "n3 has a new or old data directory").await;
+
+        processes.admit_without(0, "n1,n2").await;
+        until("n3 is admitted", async || {
+            let (_, status) = linearizable::starling(processes.http[3], "status");
+            let is_admitted = status.contains("2 of 4 members up") && !status.contains("admitted");
+            if is_admitted { Ok(()) } else { Err(status) }
+        })
+        .await;
+
+        processes.boot(1);
+        processes.boot(2);
+        processes.until_printed(0, "status", "All is well").await;
+        assert_eq!(processes.each_key(Method::GET, 0..20).await, 20);
+    })
+    .unwrap();
+}
+
+#[test]
 fn a_copy_that_was_rebuilt_without_a_replica_proves_no_absence() {
     task::block_on(1, async {
         let mut processes = cluster(3).await;

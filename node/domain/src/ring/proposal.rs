@@ -8,7 +8,9 @@
 //! whose rings outrank all earlier ones. All voters must accept it, admitted or not. Each has the
 //! ring that it follows, so it drops no change that any of them still knows.
 //!
-//! An operator can begin an era without some voters. What only those know is then dropped.
+//! An operator can begin an era without some nodes. What only those know is then dropped. All other
+//! storage nodes must accept that era, also those that still join. So it admits them all, even if
+//! too few voters are left to respond to an [inquiry](super::admission::inquiry).
 //!
 //! What it does not do: send, wait or retry. The caller bounds the ballots, and spaces them out.
 
@@ -56,11 +58,14 @@ pub enum Turn {
 
 impl Proposal {
     /// Proposes `record` as the successor of `present`. A record of a later era needs all voters
-    /// that it keeps, except the `absent` ones.
+    /// that it keeps. If some nodes are `absent`, it needs all other storage nodes.
     pub fn new(present: &RingRecord, record: RingRecord, absent: &[NodeIndex]) -> Self {
         let mut voters: Vec<NodeIndex> = present.voters.iter().map(|voter| voter.node).collect();
         if record.number.era > present.number.era {
             voters.retain(|node| record.voters.iter().any(|voter| voter.node == *node));
+            if !absent.is_empty() && !mutant("era-leaves-joining-nodes-out") {
+                voters = present.storage_nodes();
+            }
             voters.retain(|node| !absent.contains(node));
         }
         Self {

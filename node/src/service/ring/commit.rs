@@ -81,7 +81,7 @@ pub struct Plan {
     pub copies: BTreeMap<String, u8>,
     /// Partitions of which all copies are given up.
     pub partitions_lost: u32,
-    /// The voters without which it is decided.
+    /// The nodes without which it is decided.
     absent: Vec<NodeIndex>,
 }
 
@@ -150,7 +150,7 @@ impl RingKeeper {
         }
         let absent: Vec<NodeIndex> =
             asked.without.iter().filter_map(|name| view.ring().index_of(name)).collect();
-        if present.voters.iter().all(|voter| absent.contains(&voter.node)) {
+        if present.storage_nodes().iter().all(|node| absent.contains(node)) {
             refused.push(objection(&view, asked, &Reason::NoVoter));
         }
         if !refused.is_empty() {
@@ -298,7 +298,7 @@ impl RingKeeper {
         self.decide_without(record, &[]).await
     }
 
-    /// [`decide`](Self::decide) for a record that may begin an era without the `absent` voters.
+    /// [`decide`](Self::decide) for a record that may begin an era without the `absent` nodes.
     async fn decide_without(
         &self,
         mut record: RingRecord,

@@ -429,6 +429,7 @@ const RINGS: &[Bug] = &[
     ("newer-ring-silences-a-fallback", "a `*` fails while a fallback knows a new N before it"),
     ("forked-rings-stay", "after a disaster, two different rings with one number stay in use"),
     ("only-voters-begin-an-era", "a node without a vote refuses an era, so a fork or a wait lasts"),
+    ("era-leaves-joining-nodes-out", "`--without` admits a joining node only if it is sent there"),
     ("links-go-by-index", "after a disaster, requests go to the member that had the index before"),
     ("hand-off-gives-up", "acked writes are quarantined because their replicas are away for 5 s"),
     ("hand-off-is-not-synced", "the data of an old folder is acked before it is synced"),

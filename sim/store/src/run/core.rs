@@ -37,7 +37,7 @@ use self::goal::Goal;
 use super::budget;
 use super::cluster::Cluster;
 use super::cluster::nodes::Question;
-use super::operator::admission::{Admitting, admit_core};
+use super::operator::admission::admit_core;
 use crate::events::world;
 use crate::evidence::Ring;
 use crate::evidence::contract::{GRACE_NS, grace_ns};
@@ -99,8 +99,7 @@ pub(super) async fn run(cluster: &Arc<Cluster>, from_ns: u64) -> Core {
     let (plan, nodes) = (&cluster.plan, cluster.plan.core());
     sleep_until(from_ns + budget::settle_ns(plan)).await;
     give_grace(cluster, || goal::are_beliefs_right(cluster, &nodes)).await;
-    let admitting = admit_core(cluster, &nodes).await;
-    if admitting != Admitting::Needless {
+    if admit_core(cluster, &nodes).await {
         // Its replicas begin their recovery only now.
         time::sleep(Duration::from_nanos(budget::settle_ns(plan))).await;
     }
@@ -109,7 +108,7 @@ pub(super) async fn run(cluster: &Arc<Cluster>, from_ns: u64) -> Core {
     // If a hint's owner has given the key away, all its replicas must take it.
     let has_redirected = !plan.changes.is_empty()
         && goal::hints(cluster, &nodes).await.is_ok_and(|left| !left.is_empty());
-    let mut waits = requests::send(cluster, &nodes, admitting).await;
+    let mut waits = requests::send(cluster, &nodes).await;
     // The second hints come right after a turn of their holders, and so wait for a whole one.
     plant_hints(cluster, &nodes, planted("early")).await;
     let [early, _] = catch_up(cluster, &nodes, Vec::new(), 0).await;

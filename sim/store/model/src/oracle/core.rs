@@ -11,9 +11,6 @@
 //! also exempt if the core has no other replica. A register is exempt if a core node has lost data,
 //! or lacks its first votes, which take all replicas.
 //!
-//! Exemption `no-voter`: A replica of the key is at a joining node that is not admitted, and
-//! `--without` was refused since all voters are outside the core.
-//!
 //! Exemption `limit-reached`: A node refused a call or a hint at a limit that the plan lowers, or
 //! this very hint reached `hints.age_s`.
 //!

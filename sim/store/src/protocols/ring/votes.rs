@@ -79,17 +79,21 @@ impl Cluster {
         self.propose(node, record, &[]);
     }
 
-    /// True if all nodes that have started are admitted. If not, an operator asks one of them to go
-    /// on without the node `absent`.
+    /// True if all nodes that have started are admitted. If not, an operator goes on without the
+    /// node `absent`.
     pub(super) fn go_on_without(&mut self, absent: usize) -> bool {
-        let Some((node, ring)) = (0..self.nodes.len()).find_map(|at| self.waiting(at)) else {
+        let Some((waiting, ring)) = (0..self.nodes.len()).find_map(|at| self.waiting(at)) else {
             return true;
         };
-        // A node without a ring waits for the founders, or is about to find one.
-        let is_alone = ring.record().voters.iter().all(|v| place_of(&ring, v.node) == absent);
-        if is_alone {
-            return true;
+        let mut left = Vec::new();
+        for node in ring.record().storage_nodes() {
+            left.push(place_of(&ring, node));
         }
+        left.retain(|at| *at != absent);
+        let Some(first) = left.first().copied() else { return true };
+        // The command admits the storage nodes, and the node to which it is sent.
+        let node = if left.contains(&waiting) { first } else { waiting };
+        let Some(ring) = self.ring(node) else { return false };
         if self.process(node).proposing.is_none() && self.awaited(node, &ring) == [absent] {
             let mut record = admission::renewal(ring.record(), |name| self.heard_id(node, name));
             record.number.era += 1;

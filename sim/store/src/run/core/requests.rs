@@ -21,8 +21,6 @@ use crate::plan::ClusterPlan;
 use crate::run::budget;
 use crate::run::clients::registers;
 use crate::run::cluster::encryption::{Caller, client};
-use crate::run::evidence::exits::Process;
-use crate::run::operator::admission::Admitting;
 use crate::run::operator::ring::Refusal;
 
 /// The number of the client's machine.
@@ -39,11 +37,7 @@ pub(super) fn keys(plan: &ClusterPlan, nodes: usize) -> Vec<String> {
 }
 
 /// Writes and reads two keys, and writes a register, at each node of the `core`.
-pub(super) async fn send(
-    cluster: &Arc<Cluster>,
-    core: &[NodeNo],
-    admitting: Admitting,
-) -> Vec<Wait> {
+pub(super) async fn send(cluster: &Arc<Cluster>, core: &[NodeNo]) -> Vec<Wait> {
     let (cluster, core) = (Arc::clone(cluster), core.to_vec());
     let work = async move {
         let keys = keys(&cluster.plan, core.len());
@@ -53,14 +47,10 @@ pub(super) async fn send(
             return vec![exempt(Awaited::Response, "ring-change"); keys.len()];
         };
         let (mut waits, from_ns) = (Vec::new(), starling_world::now());
-        let is_waiting =
-            |node: &NodeNo| Process::latest(cluster.node_machine(*node)).awaits_admission();
         for ((key, holders), &node) in keys.iter().zip(&ring.holders).zip(core.iter().cycle()) {
             let caller = client(&cluster.plan, cluster.http_address(node));
             let mut user = User { cluster: &cluster, core: &core, node, caller };
-            if admitting == Admitting::NoVoter && among(holders, &core).iter().any(is_waiting) {
-                waits.push(exempt(Awaited::Response, "no-voter"));
-            } else if !ring.is_closed {
+            if !ring.is_closed {
                 waits.extend(user.write_in_change(key, holders, &ring.owners).await);
             } else if key.starts_with(BUCKET) {
                 waits.extend(user.use_key(key, holders, &ring.owners).await);

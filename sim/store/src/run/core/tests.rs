@@ -87,17 +87,18 @@ fn a_ring_change_is_exempt_only_while_it_is_open() {
 }
 
 #[test]
-fn a_joining_node_is_exempt_only_if_no_voter_could_admit_it() {
+fn joining_nodes_serve_though_no_voter_could_admit_them() {
     let spare = json!({"zone": 1, "spare": true});
-    let mut fields = json!({
+    let cut = json!({"one_way": {"from": ["n1"], "to": ["n2", "n3"]}});
+    let fields = json!({
         "nodes": [{"zone": 1}, spare, spare, {"zone": 1, "proxy": true}],
         "length": {"faults_ms": 20_000, "total_ms": 20_000},
         "changes": [{"at_ms": 19_000, "asked": ["n4"], "join": ["n2", "n3"], "copies": 2}],
         "contract": "availability",
         "outages": [{"node": "n1", "how": "partition"}],
+        "faults": [{"id": 0, "at": {"ms": 5_000}, "for_ms": 15_000, "what": cut}],
     });
-    assert!(!exemptions(&run(1, &fields)).contains(&"core-serves:no-voter"));
-    let cut = json!({"one_way": {"from": ["n1"], "to": ["n2", "n3"]}});
-    fields["faults"] = json!([{"id": 0, "at": {"ms": 5_000}, "for_ms": 15_000, "what": cut}]);
-    assert!(exemptions(&run(1, &fields)).contains(&"core-serves:no-voter"));
+    let report = run(1, &fields);
+    assert!(!exemptions(&report).iter().any(|name| name.starts_with("core-serves")));
+    assert_eq!(report.events.get("went_on_without"), Some(&1));
 }
