@@ -29,9 +29,6 @@ pub(crate) const REQUIRED: &str = "required:";
 /// The event that counts the steps for which the log of a trial had no room.
 pub(crate) const STEPS_DROPPED: &str = "steps_dropped";
 
-/// The start of the events that count late cases.
-pub(crate) const LATE: &str = "late:";
-
 /// The result of one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -238,11 +235,6 @@ impl Report {
             None => format!("checked:{check}"),
             Some(reason) => format!("exempt:{check}:{reason}"),
         }
-    }
-
-    /// Counts checked cases of `check` that took longer than their aim, and still passed.
-    pub fn count_late(&mut self, check: &str, cases: u64) {
-        *self.events.entry(format!("{LATE}{check}")).or_default() += cases;
     }
 
     /// The evidence that `text` does not have already.

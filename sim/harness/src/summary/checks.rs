@@ -1,14 +1,13 @@
 //! What the checks of many runs checked and exempted.
 //!
 //! A [`Report`] carries the counts among its events, as `checked:CHECK` and `exempt:CHECK:REASON`.
-//! `late:CHECK` counts the checked cases that passed, but missed an aim.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::report::{LATE, Report};
+use crate::report::Report;
 
 /// The check and the exemption that an event counts; `None`: it is an ordinary event.
 pub(super) fn parse(event: &str) -> Option<(&str, Option<&str>)> {
@@ -34,15 +33,9 @@ pub struct Cases {
     pub blind_runs: u64,
     /// The runs that checked a case.
     checked_runs: u64,
-    late: u64,
 }
 
 impl Cases {
-    /// The checked cases that were [late](Report::count_late).
-    pub fn late(&self) -> u64 {
-        self.late
-    }
-
     pub(super) fn exempt(&self) -> u64 {
         self.exempt.values().sum()
     }
@@ -72,9 +65,6 @@ impl Checks {
     pub fn add(&mut self, report: &Report) {
         let mut is_checked: BTreeMap<&str, bool> = BTreeMap::new();
         for (event, count) in &report.events {
-            if let Some(check) = event.strip_prefix(LATE) {
-                self.0.entry(check.to_owned()).or_default().late += count;
-            }
             let Some((check, exemption)) = parse(event) else { continue };
             let cases = self.0.entry(check.to_owned()).or_default();
             match exemption {
@@ -93,12 +83,6 @@ impl Checks {
     #[doc(hidden)]
     pub fn runs_of(&self, check: &str) -> u64 {
         self.0.get(check).map_or(0, |cases| cases.checked_runs)
-    }
-
-    /// How many cases of each check were late, in words.
-    pub(super) fn late(&self) -> impl Iterator<Item = String> {
-        let with_late = self.0.iter().filter(|(_, cases)| cases.late > 0);
-        with_late.map(|(label, cases)| format!("{} of {} {label}", cases.late, cases.checked))
     }
 
     /// A table with the main check of each invariant. No lines if nothing was counted.
@@ -132,25 +116,21 @@ impl Checks {
 
     /// The counts, for other programs.
     pub(crate) fn json(&self, invariants: &[String]) -> Value {
-        let checks = self.0.iter().map(
-            |(label, Cases { checked, exempt, blind_runs, checked_runs, late })| {
+        let checks =
+            self.0.iter().map(|(label, Cases { checked, exempt, blind_runs, checked_runs })| {
                 let invariant = label.split('/').next();
                 let point =
                     invariants.iter().position(|name| name == label || Some(&**name) == invariant);
                 let point = point.map(|at| at + 1);
-                let mut counts = json!({
+                let counts = json!({
                     "point": point,
                     "checked": checked,
                     "exempt": exempt,
                     "runs_all_exempt": blind_runs,
                     "runs_checked": checked_runs,
                 });
-                if *late > 0 {
-                    counts["late"] = json!(late);
-                }
                 (label.as_str(), counts)
-            },
-        );
+            });
         checks.collect()
     }
 }
@@ -189,18 +169,6 @@ mod tests {
             "runs_checked": 1,
         }});
         assert_eq!(availability(&[(6, 1), (0, 3), (0, 0)]).json(&invariants()), expected);
-    }
-
-    #[test]
-    fn late_cases_are_among_the_checked_ones() {
-        let mut checks = availability(&[(6, 1)]);
-        assert_eq!(checks.late().count(), 0);
-        let mut report = Report::new(Verdict::Ok);
-        report.count("availability", None, 4);
-        report.count_late("availability", 2);
-        checks.add(&report);
-        assert_eq!(Vec::from_iter(checks.late()), ["2 of 10 availability"]);
-        assert_eq!(checks.json(&invariants())["availability"]["late"], 2);
     }
 
     #[test]

@@ -187,9 +187,7 @@ impl Summary {
             [(&mut self.faults, &report.faults), (&mut self.events, &report.events)]
         {
             let ordinary = counts.iter().filter(|(kind, _)| {
-                checks::parse(kind).is_none()
-                    && overlaps::parse(kind).is_none()
-                    && !kind.starts_with(crate::report::LATE)
+                checks::parse(kind).is_none() && overlaps::parse(kind).is_none()
             });
             for (kind, times) in ordinary.filter(|(_, times)| **times > 0) {
                 if let Some(event) = kind.strip_prefix(REQUIRED) {
@@ -290,7 +288,6 @@ impl Summary {
         // What guests saw of the real machine, so that a replay elsewhere may differ.
         put_short_list(&mut page, "host leaks", self.events_after("leaked_"));
         self.render_invariants(&mut page);
-        put_short_list(&mut page, "late", self.checks.late());
         put(&mut page, &format!("\ndigest     {}", self.digest()));
         put(&mut page, &self.time_line(took, jobs));
         self.render_verdict(&mut page);
@@ -340,7 +337,6 @@ impl Summary {
                 Some(format!("{} {}", event.times, name.strip_prefix(SKIPPED)?))
             });
         put_list(page, "skipped", skipped);
-        put_list(page, "late", self.checks.late());
         put_list(page, "probed", self.events_after("probed_"));
         if let (met @ 1.., all) = self.overlaps.counts() {
             put(page, &format!("overlaps   {met} of {all} pairs of kinds"));

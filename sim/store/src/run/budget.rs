@@ -9,7 +9,6 @@ use std::time::Duration;
 
 pub(super) use starling_harness::run::READY_MS;
 
-use crate::evidence::contract::GRACE_NS;
 use crate::evidence::{Hints, HintsLeft, Membership, Rules, View};
 use crate::plan::{ClientPlan, ClusterPlan, Link, Links, Settings, StoreFault};
 
@@ -63,10 +62,9 @@ pub(super) const REPAIR_MS: u64 = 10_000;
 pub(super) const REMOVE_MS: u64 = 20_000;
 
 /// The longest time from one change of the ring to the next, and from the last one until its data
-/// has moved, once every node is ready. After a disaster, copies are rebuilt first.
+/// has moved, once every node is ready.
 pub(super) fn move_time(plan: &ClusterPlan) -> Duration {
-    let recovery_ns = if plan.is_within_budget() { 0 } else { GRACE_NS };
-    Duration::from_secs(60) + Duration::from_nanos(recovery_ns)
+    Duration::from_secs(60) + Duration::from_millis(plan.grace_ms())
 }
 
 /// The longest time until a change of the ring is made and its data has moved where no fault
@@ -138,7 +136,8 @@ pub(super) fn crowd_ns(plan: &ClusterPlan, slow: u64) -> u64 {
 
 /// The time after the last fault in which a core recovers, and finds the other nodes down.
 pub(super) fn settle_ns(plan: &ClusterPlan) -> u64 {
-    calm_ns(plan).max(RECOVERY_NS + held_up_ms(plan) * 1_000_000 + links_ns(plan))
+    let recovery_ns = RECOVERY_NS + held_up_ms(plan) * 1_000_000 + links_ns(plan);
+    calm_ns(plan).max(recovery_ns)
 }
 
 /// The time after the last fault from which on all beliefs about members must be right.
@@ -335,18 +334,6 @@ fn slowest_us(plan: &ClusterPlan) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_ring_change_gets_the_grace_only_beyond_the_budget() {
-        let mut plan =
-            ClusterPlan::from_json(include_str!("../../model/src/plan/canonical.json")).unwrap();
-        for (node, expected_s) in [(1, 60), (2, 150)] {
-            let what = crate::plan::StoreFault::WipedDisk { node: crate::machine::NodeNo(node) };
-            let fault = crate::plan::PlannedFault { what, ..plan.faults[0].clone() };
-            plan.faults.push(fault);
-            assert_eq!(move_time(&plan).as_secs(), expected_s);
-        }
-    }
 
     #[test]
     fn a_datacenter_that_joins_counts_for_convergence() {

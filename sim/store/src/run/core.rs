@@ -15,9 +15,9 @@
 //! It writes only keys of its own, so it repairs nothing that the nodes must repair. The
 //! [oracle](crate::oracle) compares each wait with its bound.
 //!
-//! The core gets 11 s to recover, or the detection bound if that is longer. The other bounds are
-//! those of `node/docs/operations-reference.md#recovery-times`. Most get 20 link delays more,
-//! and all get the plan's [grace](grace_ns).
+//! After the plan's [grace](ClusterPlan::grace_ms), the core gets 11 s to recover, or the detection
+//! bound if that is longer. The other bounds are those of
+//! `node/docs/operations-reference.md#recovery-times`. Most get 20 link delays more.
 
 mod goal;
 mod missed;
@@ -40,7 +40,6 @@ use super::cluster::nodes::Question;
 use super::operator::admission::admit_core;
 use crate::events::world;
 use crate::evidence::Ring;
-use crate::evidence::contract::{GRACE_NS, grace_ns};
 use crate::evidence::core::{Awaited, Core, Missing, Wait};
 use crate::machine::NodeNo;
 use crate::plan::ClusterPlan;
@@ -59,6 +58,10 @@ const LOOKS: u64 = 20;
 /// The time between two looks after the bound.
 const LATE_LOOK_NS: u64 = 500_000_000;
 
+/// For how long the harness looks on after a bound. The run has failed by then, and its report can
+/// tell a slow recovery from none.
+const OVERTIME_NS: u64 = 60_000_000_000;
+
 /// Lets a pause outside the core hold each process of its node, until the result is dropped.
 pub(super) fn hold_pauses(cluster: &Cluster) -> Arc<()> {
     fn hold(machine: MachineId, outage: Weak<()>) {
@@ -76,7 +79,8 @@ pub(super) fn hold_pauses(cluster: &Cluster) -> Arc<()> {
 
 /// Waits until all nodes have found each other, before the outages take their seed nodes away.
 pub(super) async fn gather(cluster: &Cluster) -> Result<(), String> {
-    let (nodes, due_ns) = (cluster.plan.node_numbers(), starling_world::now() + GRACE_NS);
+    let nodes = cluster.plan.node_numbers();
+    let due_ns = settled_ns(&cluster.plan, starling_world::now());
     while let Err(missing) = Goal::AllUp.look(cluster, &nodes).await {
         if starling_world::now() > due_ns {
             return Err(format!("long after the last fault, {}", missing.text));
@@ -86,19 +90,15 @@ pub(super) async fn gather(cluster: &Cluster) -> Result<(), String> {
     Ok(())
 }
 
-/// Waits for `is_done`, for the plan's grace at most. The oracle finds out if that was in vain.
-async fn give_grace(cluster: &Cluster, is_done: impl Fn() -> bool) {
-    let due_ns = starling_world::now() + grace_ns(&cluster.plan);
-    while starling_world::now() < due_ns && !is_done() {
-        time::sleep(Duration::from_nanos(LATE_LOOK_NS)).await;
-    }
+/// When nodes must have recovered from faults that ended at `from_ns`.
+fn settled_ns(plan: &ClusterPlan, from_ns: u64) -> u64 {
+    from_ns + plan.grace_ms() * 1_000_000 + budget::settle_ns(plan)
 }
 
 /// Runs the phase, which began at `from_ns`.
 pub(super) async fn run(cluster: &Arc<Cluster>, from_ns: u64) -> Core {
     let (plan, nodes) = (&cluster.plan, cluster.plan.core());
-    sleep_until(from_ns + budget::settle_ns(plan)).await;
-    give_grace(cluster, || goal::are_beliefs_right(cluster, &nodes)).await;
+    sleep_until(settled_ns(plan, from_ns)).await;
     if admit_core(cluster, &nodes).await {
         // Its replicas begin their recovery only now.
         time::sleep(Duration::from_nanos(budget::settle_ns(plan))).await;
@@ -272,10 +272,10 @@ fn exempt(what: Awaited, why: &'static str) -> Wait {
 }
 
 /// Notes what was `missing` at `at_ns`, and pauses. Returns false if it is too late by any measure.
-async fn goes_on(cluster: &Cluster, wait: &mut Wait, at_ns: u64, missing: Missing) -> bool {
+async fn goes_on(wait: &mut Wait, at_ns: u64, missing: Missing) -> bool {
     wait.undone = Some((at_ns, missing));
     let due_ns = wait.from_ns + wait.bound_ns;
     let pause_ns = if at_ns <= due_ns { wait.bound_ns / LOOKS } else { LATE_LOOK_NS };
     time::sleep(Duration::from_nanos(pause_ns)).await;
-    at_ns <= due_ns + grace_ns(&cluster.plan)
+    at_ns <= due_ns + OVERTIME_NS
 }

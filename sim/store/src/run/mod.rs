@@ -331,9 +331,6 @@ fn judge(driven: &Driven, report: &mut Report) -> Concern {
     for ((check, exemption), cases) in &ledger.cases {
         report.count(&check.label(), *exemption, *cases);
     }
-    for (check, cases) in &ledger.late {
-        report.count_late(&check.label(), *cases);
-    }
     report.events.insert("false_sibling".to_owned(), counted.false_siblings);
     report.events.insert("timed_answer".to_owned(), counted.timed_answers);
     let (violations, history) = (&ledger.violations, &driven.evidence.history);

@@ -17,9 +17,6 @@ const RUNS_PERCENT: u64 = 95;
 /// The share of its cases that the main check of an invariant must check, in percent.
 const CASES_PERCENT: f64 = 80.0;
 
-/// The share of a check's cases that may miss the time of the manual, in percent.
-const LATE_PERCENT: u64 = 2;
-
 /// The checks that 200 seeds need not come to. Each other one must check a case.
 const RARE: [&str; 12] = [
     "claimed-loss",
@@ -53,10 +50,6 @@ pub(crate) fn missed(checks: &Checks) -> Vec<String> {
             missed.push(format!("sim/docs/checks.md lacks the check {label}"));
         }
         unchecked.retain(|other| *other != name || cases.checked == 0);
-        if 100 * cases.late() > LATE_PERCENT * cases.checked {
-            let (late, all) = (cases.late(), cases.checked);
-            missed.push(format!("{label} missed the time of the manual in {late} of {all} cases"));
-        }
         let percent = cases.percent();
         if let Some((reason, _)) =
             cases.reasons().first().filter(|_| name == label && percent < CASES_PERCENT)
@@ -118,10 +111,6 @@ mod tests {
         assert!(without("latency", 100).starts_with("latency had no case"));
         let exempt =
             |cases| missed_after(|_, report| report.count("stale-read", Some("fallback"), cases));
-        let late =
-            |runs| missed_after(|run, report| report.count_late("hint-time", (run < runs).into()));
-        assert_eq!(late(8), "");
-        assert_eq!(late(9), "hint-time missed the time of the manual in 9 of 400 cases");
         assert_eq!(exempt(1), "");
         assert!(exempt(2).starts_with("stale-read checked only 66.6 %"));
         assert!(

@@ -6,15 +6,6 @@ use crate::plan::contract::Contract;
 use crate::plan::deadlines::Deadline;
 use crate::plan::incidents::Incident;
 
-/// The one allowance for all that arbitrary faults leave behind: backoffs, lost packets, and old
-/// addresses. The longest of these is a minute, for a node whose own name leads elsewhere.
-pub const GRACE_NS: u64 = 90_000_000_000;
-
-/// The allowance of `plan`. From a known state there is none.
-pub fn grace_ns(plan: &ClusterPlan) -> u64 {
-    if plan.has_grace() { GRACE_NS } else { 0 }
-}
-
 /// The terms of one run. Without a plan there are no marks, and there is no budget.
 #[derive(Clone, Debug, Default)]
 pub struct Terms {
@@ -22,7 +13,7 @@ pub struct Terms {
     pub(crate) named: Option<Contract>,
     /// False if it is judged as `disaster`.
     pub(crate) has_budget: bool,
-    /// What the healthy core gets beyond the times of the manual.
+    /// The plan's [grace](ClusterPlan::grace_ms), after which the times of the healthy core count.
     pub(crate) grace_ns: u64,
     /// The time of the run at which those of the plan begin.
     pub(crate) start_ns: u64,
@@ -39,7 +30,7 @@ impl Terms {
         Self {
             named: plan.contract,
             has_budget: plan.contract() != Some(Contract::Disaster),
-            grace_ns: grace_ns(plan),
+            grace_ns: plan.grace_ms() * 1_000_000,
             start_ns,
             faults_ms: plan.length.faults_ms,
             deadlines: plan.deadlines(),

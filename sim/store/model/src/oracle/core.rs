@@ -1,7 +1,6 @@
 //! A healthy core makes progress while other nodes stay out, and these catch up afterwards.
 //!
-//! **Violation:** the harness saw something undone after its bound. That is the time in the manual
-//! plus the [grace](crate::evidence::contract::grace_ns), which the plan fixes before the run.
+//! **Violation:** the harness saw something undone after its bound. That is the time in the manual.
 //!
 //! Exemption `ring-change`: The ring is open or changes meanwhile. It cannot close without all
 //! storage nodes. During the outages, `hint-time` is also exempt if hints from before a ring change
@@ -55,7 +54,7 @@ pub(super) fn check(evidence: &Evidence, found: &mut Ledger) {
             Awaited::Reunion => SPLIT_ENDS,
         };
         let at_ns = wait.undone.as_ref().map_or(wait.from_ns, |(at_ns, _)| *at_ns);
-        let bound_ns = wait.bound_ns + evidence.terms.grace_ns;
+        let bound_ns = wait.bound_ns;
         let late =
             wait.undone.as_ref().filter(|_| at_ns > wait.from_ns + bound_ns).map(|(_, missing)| {
                 let [at, bound, from] = [at_ns, bound_ns, wait.from_ns].map(seconds);
@@ -73,8 +72,6 @@ pub(super) fn check(evidence: &Evidence, found: &mut Ledger) {
                 violation.harness_key = key;
             }
             violation.concern = concern;
-        } else if at_ns > wait.from_ns + wait.bound_ns {
-            found.count_late(check);
         }
     }
 }
@@ -133,7 +130,7 @@ fn exemption(evidence: &Evidence, core: &Core, wait: &Wait, to_ns: u64) -> Optio
     let lately_ns = wait.from_ns.max(to_ns.saturating_sub(evidence.rules.recovery_ns));
     let from_ns = missed.map_or(lately_ns, |(write, _)| write.from_ns);
     let has_expired = missed.is_some_and(|(write, notes)| {
-        let due_ns = wait.from_ns + wait.bound_ns + evidence.terms.grace_ns;
+        let due_ns = wait.from_ns + wait.bound_ns;
         notes
             .iter()
             .any(|note| note.what == Noted::HintExpired(write.token) && note.at_ns <= due_ns)

@@ -73,8 +73,6 @@ pub struct Ledger {
     pub violations: Vec<Violation>,
     /// The number of cases, by check and by the reason of their exemption; `None`: checked.
     pub cases: BTreeMap<(Check, Option<&'static str>), u64>,
-    /// The checked cases that missed the time of the manual, and were within the plan's grace.
-    pub late: BTreeMap<Check, u64>,
 }
 
 impl Violation {
@@ -116,11 +114,6 @@ impl Ledger {
         if cases > 0 {
             *self.cases.entry((check, exemption)).or_default() += cases;
         }
-    }
-
-    /// Notes that a checked case was late.
-    pub(crate) fn count_late(&mut self, check: Check) {
-        *self.late.entry(check).or_default() += 1;
     }
 
     /// Reports a violation. Its case is [counted](Self::count) separately.

@@ -36,13 +36,6 @@ impl ClusterPlan {
         }
     }
 
-    /// True if its faults are too arbitrary for the recovery times of the manual.
-    pub(crate) fn has_grace(&self) -> bool {
-        // A node restarts to join again, at a time that the plan does not fix.
-        let may_restart = self.autojoin_s.is_some() && self.changes.len() > 1;
-        self.incidents().is_none() || !self.is_within_budget() || may_restart
-    }
-
     /// The time after which no fault destroys data.
     pub fn last_loss_ms(&self) -> u64 {
         let mut last_ms = 0;
@@ -120,7 +113,7 @@ impl ClusterPlan {
     }
 
     /// The nodes that may lose their directories, and those that may lose any data.
-    fn losses(&self) -> (BTreeSet<NodeNo>, BTreeSet<NodeNo>) {
+    pub(super) fn losses(&self) -> (BTreeSet<NodeNo>, BTreeSet<NodeNo>) {
         let mut replaced: BTreeSet<_> =
             self.changes.iter().flat_map(|change| change.lost.clone()).collect();
         let mut harmed: BTreeSet<_> =

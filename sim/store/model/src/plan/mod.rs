@@ -24,6 +24,7 @@ pub(crate) mod deadlines;
 mod draw;
 pub mod extras;
 pub mod fault;
+mod grace;
 pub(crate) mod incidents;
 mod json;
 pub mod load;

@@ -8,7 +8,6 @@ use super::{are_near, begin, goes_on};
 use crate::evidence::core::{Awaited, Missed, Missing, Wait};
 use crate::evidence::{Concern, Health, HintsLeft};
 use crate::machine::NodeNo;
-use crate::run::evidence::exits::Process;
 
 /// One hint.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -47,7 +46,7 @@ impl Goal {
         loop {
             let at_ns = starling_world::now();
             let Err(missing) = self.look(cluster, nodes).await else { return wait };
-            if !goes_on(cluster, &mut wait, at_ns, missing).await {
+            if !goes_on(&mut wait, at_ns, missing).await {
                 return wait;
             }
         }
@@ -117,23 +116,6 @@ impl Goal {
         }
         Ok(())
     }
-}
-
-/// True if each node of the `core` takes the others for up, and those outside for gone.
-pub(super) fn are_beliefs_right(cluster: &Cluster, core: &[NodeNo]) -> bool {
-    let plan = &cluster.plan;
-    core.iter().all(|observer| {
-        let beliefs = Process::latest(cluster.node_machine(*observer)).beliefs(plan);
-        let mut others = plan.node_numbers().into_iter().filter(|node| node != observer);
-        others.all(|node| match beliefs.get(&node) {
-            Some(Health::Up) => core.contains(&node),
-            _ if core.contains(&node) => false,
-            Some(Health::Unreachable | Health::Down | Health::Stopped) => true,
-            Some(Health::Suspect | Health::Unknown) => false,
-            // It must know only the nodes of its ring.
-            None => !plan.changes.is_empty() || !plan.owners().contains(&node),
-        })
-    })
 }
 
 /// The time in which `nodes` must deliver the hints that they have for each other.

@@ -8,12 +8,11 @@ use starling::domain::key::Key;
 use starling_world::time;
 
 use super::goal::{self, Goal};
-use super::{BUCKET, are_near, give_grace, requests};
+use super::{BUCKET, are_near, requests};
 use crate::evidence::core::{Missed, Wait};
 use crate::machine::NodeNo;
 use crate::run::budget;
 use crate::run::cluster::Cluster;
-use crate::run::evidence::exits::Process;
 
 /// The keys among which those with a replica outside are sought, and the most that are written.
 const CANDIDATES: usize = 48;
@@ -42,10 +41,6 @@ pub(super) async fn write(cluster: &Arc<Cluster>, core: &[NodeNo]) -> Vec<Missed
     let chosen = keys.iter().zip(&ring.holders).filter_map(choose).take(WRITES).collect();
     let acked = requests::write_once(cluster, chosen).await;
     time::sleep(Duration::from_nanos(budget::hinted_ns(&cluster.plan))).await;
-    let is_hinted = |write: &Missed| {
-        core.iter().any(|node| Process::latest(cluster.node_machine(*node)).has_hinted(write.token))
-    };
-    give_grace(cluster, || acked.iter().all(is_hinted)).await;
     acked
 }
 

@@ -10,11 +10,10 @@ use starling_world::time;
 
 use super::super::cluster::{Cluster, add_machine};
 use super::{
-    BUCKET, among, any_unverified, are_near, begin, common_ring, exempt, goes_on,
+    BUCKET, OVERTIME_NS, among, any_unverified, are_near, begin, common_ring, exempt, goes_on,
     lacks_a_datacenter,
 };
 use crate::evidence::Concern;
-use crate::evidence::contract::GRACE_NS;
 use crate::evidence::core::{Awaited, Missed, Missing, Wait};
 use crate::machine::NodeNo;
 use crate::plan::ClusterPlan;
@@ -59,7 +58,7 @@ pub(super) async fn send(cluster: &Arc<Cluster>, core: &[NodeNo]) -> Vec<Wait> {
                 waits.push(Wait { what: Awaited::Vote, ..wait });
             }
             // The others would only wait as long.
-            if starling_world::now() > from_ns + GRACE_NS {
+            if starling_world::now() > from_ns + OVERTIME_NS {
                 break;
             }
         }
@@ -186,7 +185,7 @@ impl User<'_> {
             };
             let text = format!("{method} {target} fails at {} ({heard})", self.node);
             let missing = Missing { text, key: None, concern: Concern::Node(self.node) };
-            if !goes_on(self.cluster, &mut wait, at_ns, missing).await {
+            if !goes_on(&mut wait, at_ns, missing).await {
                 return wait;
             }
         }

@@ -2,17 +2,10 @@
 //!
 //! It comes from the events of that one process. So it excuses no other node, and no later process.
 
-use std::collections::BTreeMap;
-
 use starling_world::process::{MachineId, ProcessId};
 use starling_world::{machine, trace};
 
-use super::claims;
 use crate::events::{ProcessEnding, match_event, node, world};
-use crate::evidence::Health;
-use crate::evidence::Words;
-use crate::machine::NodeNo;
-use crate::plan::ClusterPlan;
 
 /// The 5 s for which a start waits for its own name, by the fastest clock.
 const NAME_AWAITED_NS: u64 = 4_500_000_000;
@@ -61,32 +54,6 @@ impl Process {
     pub(crate) fn ended(self, why: Exit) -> bool {
         let ending = ProcessEnding { why: why as u64 }.pack();
         trace::events_of(self.0, ending.name).iter().any(|event| event.packed() == ending)
-    }
-
-    /// What it takes each other node for now.
-    pub(crate) fn beliefs(self, plan: &ClusterPlan) -> BTreeMap<NodeNo, Health> {
-        let kinds = [
-            node::MemberUp::NAME,
-            node::MemberSuspect::NAME,
-            node::MemberUnreachable::NAME,
-            node::MemberDown::NAME,
-            node::MemberStopped::NAME,
-        ];
-        let mut changes = kinds.map(|kind| trace::events_of(self.0, kind)).concat();
-        changes.sort_by_key(|event| event.at_ns);
-        let nodes = Words::of(plan, &[]).nodes;
-        let beliefs = changes.iter().filter_map(claims::health);
-        beliefs.filter_map(|(member, health)| Some((*nodes.get(&member.0)?, health))).collect()
-    }
-
-    /// True if it has stored a hint of a key with this token.
-    pub(crate) fn has_hinted(self, token: u64) -> bool {
-        trace::events_of(self.0, node::HintStored::NAME).iter().any(|event| {
-            match_event!(event.packed(), {
-                node::HintStored { key } => key.0 == token,
-                _ => false,
-            })
-        })
     }
 
     /// The cluster id that it took last.

@@ -2,7 +2,6 @@
 //!
 //! Nothing can hide an outage from the core, so earlier faults exempt nothing. They only decide
 //! which of two bounds holds: a detector that has lately seen irregular heartbeats waits longer.
-//! In a plan with a grace, a case that misses its bound only counts as late until that has passed.
 
 use std::collections::BTreeSet;
 
@@ -55,13 +54,12 @@ impl Watch<'_> {
         let end = Span { from_ns: core.until_ns, to_ns: core.until_ns };
         let observers: Vec<&Process> =
             self.running(end).filter(|process| core.nodes.contains(&process.node)).collect();
-        let is_exact = evidence.terms.grace_ns == 0;
-        let healthy_ns = if is_exact { self.healthy_ns(core) } else { core.from_ns };
+        let healthy_ns = self.healthy_ns(core);
         for &node in &core.outside {
             // A storage node must be missed even by those that have never heard it.
             let mut founders = evidence.network.layout.iter().flat_map(|all| all.founders());
             let is_in_ring = evidence.rings.seen.is_empty() && founders.any(|one| one == node);
-            let (mut is_case, mut is_late) = (false, false);
+            let mut is_case = false;
             for observer in &observers {
                 let starting = Incident::Starting(observer.node);
                 let knows_it = self.beliefs(observer, node).any(|b| b.at_ns < core.until_ns)
@@ -70,31 +68,23 @@ impl Watch<'_> {
                 if !knows_it || due_ns > core.until_ns {
                     continue;
                 }
-                if is_exact {
-                    let span = Span { from_ns: due_ns, to_ns: core.until_ns };
-                    self.judge_probe(evidence, (observer, node), healthy_ns, span, found);
-                }
+                let span = Span { from_ns: due_ns, to_ns: core.until_ns };
+                self.judge_probe(evidence, (observer, node), healthy_ns, span, found);
+                self.judge_belief(core, observer, node, due_ns, found);
                 is_case = true;
-                is_late |= self.judge_belief(core, observer, node, due_ns, found);
             }
             found.count_many(FOUND, None, is_case.into());
-            if is_late {
-                found.count_late(FOUND);
-            }
         }
         let due_ns = healthy_ns.saturating_add(self.membership.down_within_ns);
         for observer in observers.iter().filter(|_| due_ns <= core.until_ns) {
             for &node in core.nodes.iter().filter(|node| **node != observer.node) {
                 found.count(CORE_UP, None);
-                if self.judge_belief(core, observer, node, due_ns, found) {
-                    found.count_late(CORE_UP);
-                }
+                self.judge_belief(core, observer, node, due_ns, found);
             }
         }
     }
 
-    /// Checks what `observer` takes `node` for from `due_ns` on. Returns true if that was wrong,
-    /// but only within the grace.
+    /// Checks what `observer` takes `node` for from `due_ns` on.
     fn judge_belief(
         &self,
         core: &Core,
@@ -102,24 +92,17 @@ impl Watch<'_> {
         node: NodeNo,
         due_ns: u64,
         found: &mut Ledger,
-    ) -> bool {
+    ) {
         let is_outside = core.outside.contains(&node);
         let is_right = |state| state != Health::Unknown && is_gone(state) == is_outside;
-        let wrong_from = |from_ns| {
-            self.wrong_belief(observer, node, Span { from_ns, to_ns: core.until_ns }, is_right)
-        };
-        // A process that an operator has restarted begins anew.
-        let last_ns = due_ns.max(observer.start_ns) + self.evidence.terms.grace_ns;
-        let Some(wrong) = wrong_from(last_ns).filter(|_| last_ns <= core.until_ns) else {
-            return wrong_from(due_ns).is_some();
-        };
+        let span = Span { from_ns: due_ns, to_ns: core.until_ns };
+        let Some(wrong) = self.wrong_belief(observer, node, span, is_right) else { return };
         let (check, right) = if is_outside { (FOUND, "down") } else { (CORE_UP, "up") };
-        let bound = seconds(last_ns - core.from_ns);
+        let bound = seconds(due_ns - core.from_ns);
         let WrongBelief { at_ns, words } = wrong;
         let words = format!("{words}, and had {bound} to mark it {right}. {}", circumstances(core));
         let concern = Concern::Member { observer: observer.node, member: node };
         found.report_at(check, at_ns, words).concerns(concern);
-        false
     }
 
     /// Checks the last probe of the silent `node` by one `observer` of its datacenter, whose
@@ -176,7 +159,7 @@ impl Watch<'_> {
         }
     }
 
-    /// From when on the core had no fault, and no old packet was on its way.
+    /// From when on the core had no fault, no old packet was on its way, and the grace was over.
     fn healthy_ns(&self, core: &Core) -> u64 {
         let earlier = self.disturbances.iter().filter(|d| d.start_ns < core.until_ns);
         let ends = earlier.filter_map(|d| {
@@ -185,7 +168,7 @@ impl Watch<'_> {
             }
             core.nodes.iter().any(|node| d.fault.silences((*node).into())).then_some(d.end_ns)
         });
-        ends.fold(core.from_ns, u64::max)
+        ends.fold(core.from_ns + self.evidence.terms.grace_ns, u64::max)
     }
 
     /// The time in which `observer` must mark `node` down.

@@ -104,10 +104,9 @@ fn a_hint_is_lost_only_with_the_removal_of_its_holder() {
 }
 
 #[test]
-fn a_case_within_the_grace_is_only_late() {
-    for (over_ms, expected) in [(0, "ok"), (1, "late"), (1_000, "late"), (1_001, "violation")] {
+fn the_bounds_of_beliefs_count_from_the_end_of_the_grace() {
+    for (over_ms, expected) in [(1_000, "ok"), (1_001, "violation")] {
         for (check, mut run) in [
-            ("core-serves", waiting(Awaited::Response, 9_500 + over_ms)),
             (
                 "failure-detection",
                 phase(&format!("1>3:down@5400 2>3:down@{}", 5_810 + over_ms), &[]),
@@ -118,6 +117,13 @@ fn a_case_within_the_grace_is_only_late() {
             assert_eq!(verdict(&run, check), expected, "{check}: {over_ms}");
         }
     }
+}
+
+#[test]
+fn a_wait_that_begins_after_the_grace_gets_none() {
+    let mut run = waiting(Awaited::Response, 9_501);
+    run.terms.grace_ns = 1_000 * MS;
+    assert_eq!(verdict(&run, "core-serves"), "violation");
 }
 
 #[test]

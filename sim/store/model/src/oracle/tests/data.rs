@@ -20,8 +20,6 @@ pub(super) fn verdict(observed: &Evidence, name: &str) -> &'static str {
     let (ledger, _) = judge(observed).unwrap();
     if ledger.violations.iter().any(|found| found.check.name == name) {
         return "violation";
-    } else if ledger.late.keys().any(|check| check.name == name) {
-        return "late";
     }
     let case = ledger.cases.keys().rfind(|(check, _)| check.name == name);
     case.map_or("no case", |(_, exemption)| exemption.unwrap_or("ok"))
