@@ -73,6 +73,9 @@ pub struct RoundTrips {
 impl RoundTrips {
     /// Adds the time of a ping.
     pub fn record(&mut self, took: Duration) {
+        if mutant("lagging-peer-stays-slow") && self.lag() > 10 * EXPECTED {
+            return;
+        }
         self.last.rotate_right(1);
         self.last[0] = took;
         self.least = Some(self.least.map_or(took, |least| least.min(took)));

@@ -37,6 +37,23 @@ pub fn switch_on_without_world(name: &'static str, seed: u64) {
     ON.with_borrow_mut(|on| on.insert(name, rng::stream(seed, name, &[])));
 }
 
+/// While it lives, no path is taken. Knobs stay as they are.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Suspension(BTreeMap<&'static str, Rng>);
+
+/// Switches all paths off for a while, as for a measurement.
+#[doc(hidden)]
+pub fn suspend() -> Suspension {
+    Suspension(ON.take())
+}
+
+impl Drop for Suspension {
+    fn drop(&mut self) {
+        ON.set(std::mem::take(&mut self.0));
+    }
+}
+
 pub(crate) fn reseed(seed: u64) {
     ON.with_borrow_mut(|on| {
         on.iter_mut().for_each(|(name, own)| *own = rng::stream(seed, name, &[]))

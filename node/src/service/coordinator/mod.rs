@@ -217,6 +217,9 @@ impl Coordinator {
     fn was_unverified(&self, node: NodeIndex, now: Instant) -> bool {
         let at =
             self.unverified_ns[usize::from(node.0) % UNVERIFIED_PLACES].load(Ordering::Relaxed);
+        if mutant("unverified-peer-stays-last") {
+            return at > 0;
+        }
         at > 0 && now.since(Instant::from_nanos(at)) < UNVERIFIED_FOR
     }
 

@@ -22,6 +22,7 @@
 //! fills only what that check reads.
 
 pub mod calm;
+pub mod checkup;
 mod concern;
 pub mod contract;
 pub mod core;
@@ -115,6 +116,8 @@ pub struct Evidence {
     /// `None`: the plan has no outages.
     pub core: Option<core::Core>,
     pub crowd: Vec<crowd::Request>,
+    /// `None`: the plan has none, or the run was cut short.
+    pub checkup: Option<checkup::Checkup>,
     pub data: data::Data,
     /// From the fault that exceeds the budget to the end of the recovery.
     pub disaster: Option<Range<u64>>,

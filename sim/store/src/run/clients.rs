@@ -2,6 +2,7 @@
 
 pub(super) mod answer;
 pub(super) mod buckets;
+pub(super) mod checkup;
 pub(super) mod client;
 pub(super) mod crowd;
 pub(super) mod many;

@@ -46,7 +46,7 @@ use crate::plan::ClusterPlan;
 use crate::plan::outage::How;
 
 /// The bucket of the phase's keys.
-const BUCKET: &str = "core";
+pub(super) const BUCKET: &str = "core";
 
 /// The number of planted writes, and of planted hints. Partitions take turns, so with this many
 /// some write has to wait for most of a period.
@@ -77,7 +77,7 @@ pub(super) fn hold_pauses(cluster: &Cluster) -> Arc<()> {
     lasting
 }
 
-/// Waits until all nodes have found each other, before the outages take their seed nodes away.
+/// Waits until all nodes have found each other, as before the outages take their seed nodes away.
 pub(super) async fn gather(cluster: &Cluster) -> Result<(), String> {
     let nodes = cluster.plan.node_numbers();
     let due_ns = settled_ns(&cluster.plan, starling_world::now());

@@ -191,7 +191,7 @@ impl Remains {
     fn record(self, plan: &ClusterPlan) -> Record {
         let registers = plan.registers.map(clients::registers::keys).unwrap_or_default();
         Record {
-            other_keys: [core::keys(plan), registers].concat(),
+            other_keys: [core::keys(plan), clients::checkup::keys(), registers].concat(),
             concern: self.driven.concern,
             events: starling_harness::run::events(&self.trace).collect(),
             evidence: self.driven.evidence,

@@ -7,6 +7,7 @@ use starling_harness::report::Finding;
 use starling_harness::run::{self, BoxFuture, OwnFaults};
 use tokio::sync::mpsc;
 
+use super::clients::checkup::Baseline;
 use super::clients::{buckets, client, crowd, outsiders, policies, registers};
 use super::cluster::Cluster;
 use super::cluster::faults::Faults;
@@ -21,6 +22,7 @@ use super::{Driven, budget, core, extras};
 use crate::events;
 use crate::evidence::Concern;
 use crate::evidence::Leftover;
+use crate::evidence::checkup::Checkup;
 use crate::evidence::contract::Terms;
 use crate::evidence::core::Core;
 use crate::evidence::{Evidence, Ring, Rings};
@@ -46,6 +48,8 @@ pub(super) struct Workload {
     terms: Terms,
     core: Option<Core>,
     crowd: Vec<crate::evidence::crowd::Request>,
+    baseline: Option<Baseline>,
+    checkup: Option<Checkup>,
     healed: Healed,
     leftovers: Vec<Leftover>,
     rings: Vec<Ring>,
@@ -84,6 +88,8 @@ impl Workload {
             terms: Terms::default(),
             core: None,
             crowd: Vec::new(),
+            baseline: None,
+            checkup: None,
             healed: Healed::default(),
             leftovers: Vec::new(),
             buckets: None,
@@ -113,6 +119,15 @@ impl run::Workload for Workload {
 
     async fn start(&mut self, _machines: &Arc<run::Cluster>) -> Vec<String> {
         self.cluster.found().await
+    }
+
+    async fn when_ready(&mut self) {
+        if self.plan.checkup && self.abilities.tells_steps {
+            match Baseline::take(&self.cluster).await {
+                Ok(baseline) => self.baseline = Some(baseline),
+                Err(why) => self.late.push(why),
+            }
+        }
     }
 
     async fn prepare(&mut self) -> Vec<String> {
@@ -196,6 +211,11 @@ impl run::Workload for Workload {
         if let Some(registers) = self.registers.as_mut().filter(|_| stuck.is_empty()) {
             stuck.extend(registers.finish().await.err().map(Finding::new));
         }
+        if stuck.is_empty()
+            && let Some(baseline) = self.baseline.take()
+        {
+            self.checkup = Some(baseline.compare(cluster).await);
+        }
         if stuck.is_empty() && abilities.hints {
             self.buckets = buckets::probe(plan, cluster).await;
             self.wrong = self.faults.check_snapshots().await;
@@ -228,6 +248,7 @@ impl run::Workload for Workload {
             terms,
             core,
             crowd,
+            checkup,
             leftovers,
             ..
         } = self;
@@ -245,6 +266,7 @@ impl run::Workload for Workload {
             terms,
             core,
             crowd,
+            checkup,
             leftovers,
             registers: registers.map(registers::Workload::evidence).unwrap_or_default(),
             policies: policies.map(policies::Workload::evidence).unwrap_or_default(),

@@ -215,7 +215,8 @@ impl Coordinator {
             // Only evidence that competing proposers cannot cause: they make each other slow.
             let is_sick =
                 view.has_stalled_disk(*node) || view.lags(*node) || view.lags_onward(*node);
-            view.is_live(*node) && !is_sick && slow.get(node).is_none_or(|until| *until <= now)
+            let is_over = |until: &Instant| *until <= now && !mutant("slow-proposer-stays-slow");
+            view.is_live(*node) && !is_sick && slow.get(node).is_none_or(is_over)
         };
         let is_rival = rare::path(event::RareRivalProposer::NAME) || mutant("all-nodes-propose");
         let is_other = |node: &NodeIndex| Some(*node) != view.me() && !is_rival;

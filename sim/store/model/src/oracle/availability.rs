@@ -13,6 +13,7 @@
 //! that the plan lets fail may have acked one. Its batch or pipeline waits for it.
 
 pub(super) mod backlog;
+pub(super) mod checkup;
 pub(super) mod crowd;
 pub(super) mod fallbacks;
 pub(super) mod health;

@@ -65,7 +65,7 @@ pub use story::{answer, request};
 pub use wellformed::Malformed;
 
 use agreement::{neighbor, policies, ring_change};
-use availability::{backlog, crowd, may_stop, patch, refusals, waiting};
+use availability::{backlog, checkup, crowd, may_stop, patch, refusals, waiting};
 use eventual_consistency::{
     acks, after, buckets, convergence, expiry, lost, not_found, phantom, renewal, resurrection,
     siblings, stale, timestamps,
@@ -127,6 +127,7 @@ pub fn judge(evidence: &Evidence) -> Result<(Ledger, Counted), Malformed> {
     gossip::check(evidence, &mut found);
     core::check(evidence, &mut found);
     crowd::check(evidence, &mut found);
+    checkup::check(evidence, &mut found);
     hinted_handoff::check(evidence, &mut found);
     agreement::check(evidence, &mut found);
     steps::check(evidence, &story, &mut found);

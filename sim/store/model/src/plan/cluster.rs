@@ -69,6 +69,9 @@ pub struct ClusterPlan {
     /// Further options of ring changes.
     #[serde(default)]
     pub change_options: Vec<ChangeOption>,
+    /// One short load runs before the faults and after healing, and must do equally well.
+    #[serde(default)]
+    pub checkup: bool,
     /// What the store must do during the faults.
     #[serde(default)]
     pub contract: Option<Contract>,

@@ -112,7 +112,7 @@ impl ClusterPlan {
     }
 
     /// When the founders are connected. They may have lost their power just before time 0.
-    pub(super) fn connected_ms(&self) -> u64 {
+    pub fn connected_ms(&self) -> u64 {
         let had_faults = self.founding.as_ref().is_some_and(|all| !all.power_losses.is_empty());
         12 * self.delays().slowest_ms()
             + if had_faults { self.with_gossip(5_000) } else { START_MS }

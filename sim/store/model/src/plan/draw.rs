@@ -156,6 +156,7 @@ const FEATURES: &[Feature] = features! {
      50 Rough     races::replace_in_hand_over,
      10 Faults    fault::socket_errors,
      50 Setup     extras::strict_by_default,
+     60 Setup     extras::checkup,
 };
 
 /// The loads of seeds, with their weights. A seed with the load 0 has only incidents.

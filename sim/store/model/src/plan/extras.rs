@@ -188,6 +188,11 @@ impl ClusterPlan {
                 return Err("`registers` cannot go with `requests_in_flight_max`".into());
             }
         }
+        if self.checkup && self.may_fail_any_request() {
+            return Err("`checkup` needs links without loss, and no lowered limit of requests \
+                        or queues"
+                .into());
+        }
         if self.crowd.is_some_and(|crowd| crowd.watchers > 16 || crowd.writers > 128) {
             return Err("`crowd` takes up to 16 watchers and 128 writers".into());
         }
@@ -213,6 +218,16 @@ impl ClusterPlan {
         }
         outage::check(&self.outages, self)?;
         self.check_change_options()
+    }
+
+    /// True if its links or limits may fail a request while there is no fault.
+    fn may_fail_any_request(&self) -> bool {
+        let near = [self.links.within_zone, self.links.across_zones, self.links.clients];
+        let mut links = near.into_iter().chain(self.links.across_datacenters);
+        links.any(|link| link.loss_ppm > 0)
+            || self.settings.requests_in_flight_max.is_some()
+            || self.settings.peer_requests_max.is_some()
+            || self.settings.peer_queue_bytes.is_some()
     }
 
     fn check_change_options(&self) -> Result<(), String> {

@@ -16,6 +16,10 @@ pub(super) fn crowd(plan: &mut ClusterPlan, rng: &mut Die) {
         .then(|| Crowd { watchers: rng.within(2, 8) as u32, writers: rng.pick(&[8, 32, 128]) });
 }
 
+pub(super) fn checkup(plan: &mut ClusterPlan, _: &mut Die) {
+    plan.checkup = true;
+}
+
 pub(super) fn registers(plan: &mut ClusterPlan, rng: &mut Die) {
     plan.registers = Some(Registers {
         clients: rng.within(2, 4) as u32,

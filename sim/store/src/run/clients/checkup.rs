@@ -1,0 +1,201 @@
+//! The checkup: one short load before the faults, and the same load after healing.
+//!
+//! Each node in turn gets a batch of reads, of writes, and of linearizable reads. The requests of
+//! a batch begin at once, so the node routes them before it has timed any of them. The
+//! [oracle](crate::oracle) compares the readings.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::Method;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use starling::client::Request;
+use starling_harness::run::start_on;
+use starling_world::process::MachineId;
+use starling_world::{now, rare, time, trace};
+
+use super::registers;
+use crate::events::{node, world};
+use crate::evidence::checkup::{Batch, Checkup, Handling, Readings, Work};
+use crate::machine::NodeNo;
+use crate::run::cluster::encryption::client;
+use crate::run::cluster::{Cluster, add_machine};
+use crate::run::{budget, core};
+
+/// The number of the client's machine.
+const MACHINE: u32 = 5;
+
+/// The keys of a batch.
+const KEYS: usize = 8;
+
+/// A write turns to a fallback after 300 ms, so hints come this long after the load at the latest.
+const AFTERMATH: Duration = Duration::from_millis(400);
+
+/// A node that was slow is avoided for a minute at the most.
+const AVOIDED_NS: u64 = 60_000_000_000;
+
+/// The pause between two attempts. It lets the times expire that nodes have just measured.
+const PAUSE: Duration = Duration::from_secs(3);
+
+/// The readings of a new cluster.
+pub(crate) struct Baseline {
+    machine: MachineId,
+    readings: Readings,
+}
+
+#[derive(Deserialize)]
+struct Results {
+    results: Vec<Value>,
+}
+
+impl Baseline {
+    /// Runs the load on the new cluster.
+    pub(crate) async fn take(cluster: &Arc<Cluster>) -> Result<Self, String> {
+        core::gather(cluster).await?;
+        time::sleep(Duration::from_millis(cluster.plan.connected_ms())).await;
+        let machine = add_machine("checkup", MACHINE);
+        let readings = measure(cluster, machine).await;
+        Ok(Self { machine, readings })
+    }
+
+    /// Runs the load on the healed cluster. Background work may disturb one attempt, so it is
+    /// repeated while there are symptoms.
+    pub(crate) async fn compare(self, cluster: &Arc<Cluster>) -> Checkup {
+        let due_ns = now() + AVOIDED_NS;
+        let mut checkup = Checkup {
+            before: self.readings,
+            after: measure(cluster, self.machine).await,
+            has_same_ring: cluster.plan.changes.is_empty(),
+        };
+        while !checkup.symptoms().is_empty() && checkup.after.errors.is_empty() && now() < due_ns {
+            time::sleep(PAUSE).await;
+            checkup.after.keep_best(measure(cluster, self.machine).await);
+        }
+        checkup
+    }
+}
+
+/// All keys that the load writes.
+pub(crate) fn keys() -> Vec<String> {
+    (0..KEYS).map(|number| format!("{}/{}", core::BUCKET, name(number))).collect()
+}
+
+fn name(number: usize) -> String {
+    format!("checkup{number}")
+}
+
+/// Runs the load once, from `machine`.
+async fn measure(cluster: &Arc<Cluster>, machine: MachineId) -> Readings {
+    let cluster = Arc::clone(cluster);
+    let work = async move {
+        // Buggify points would add hints and delays at random.
+        let _plain = rare::suspend();
+        let hints = trace::count(node::HintStored::NAME);
+        let packets = trace::count(world::PacketSent::NAME);
+        let syncs = trace::count(node::BatchWritten::NAME);
+        let mut load = Load { cluster: &cluster, sent: Vec::new(), errors: Vec::new() };
+        for node in cluster.plan.node_numbers() {
+            load.run_at(node).await;
+        }
+        time::sleep(AFTERMATH).await;
+        Readings {
+            batches: handlings(&load.sent),
+            errors: load.errors,
+            hints: trace::count(node::HintStored::NAME) - hints,
+            packets: trace::count(world::PacketSent::NAME) - packets,
+            syncs: trace::count(node::BatchWritten::NAME) - syncs,
+        }
+    };
+    start_on(machine, work).await.expect("its machine is never stopped")
+}
+
+struct Load<'a> {
+    cluster: &'a Cluster,
+    sent: Vec<Sent>,
+    errors: Vec<(Batch, String)>,
+}
+
+/// When a batch was under way.
+struct Sent {
+    batch: Batch,
+    from_ns: u64,
+    to_ns: u64,
+}
+
+impl Load<'_> {
+    async fn run_at(&mut self, node: NodeNo) {
+        let reads = |bucket: &str| {
+            let get = |number| json!({"get": {"bucket": bucket, "key": name(number)}});
+            (0..KEYS).map(get).collect()
+        };
+        let found = self.send(Batch { node, work: Work::Reads }, reads(core::BUCKET)).await;
+        let mut writes = Vec::new();
+        for (number, read) in found.iter().enumerate() {
+            let mut put = json!({"bucket": core::BUCKET, "key": name(number), "value": 0});
+            put["context"] = read["context"].clone();
+            writes.push(json!({"put": put}));
+        }
+        self.send(Batch { node, work: Work::Writes }, writes).await;
+        if self.cluster.plan.registers.is_some() {
+            self.send(Batch { node, work: Work::RegisterReads }, reads(registers::BUCKET)).await;
+        }
+    }
+
+    /// Returns the results of the `operations`, or none if the whole batch fails.
+    async fn send(&mut self, batch: Batch, operations: Vec<Value>) -> Vec<Value> {
+        let from_ns = now();
+        let results = self.request(batch.node, operations).await.unwrap_or_else(|error| {
+            self.errors.push((batch, error));
+            Vec::new()
+        });
+        self.sent.push(Sent { batch, from_ns, to_ns: now() });
+        let has_failed = |one: &&Value| !matches!(one["status"].as_u64(), Some(200 | 300 | 404));
+        if let Some(failed) = results.iter().find(has_failed) {
+            self.errors.push((batch, failed.to_string()));
+        }
+        results
+    }
+
+    async fn request(&self, node: NodeNo, operations: Vec<Value>) -> Result<Vec<Value>, String> {
+        let plan = &self.cluster.plan;
+        let timeout_ms = budget::request_max_ms(plan);
+        let mut request = Request::new(Method::POST, format!("/v1/batch?timeout_ms={timeout_ms}"));
+        request.body = json!({"ops": operations}).to_string().into();
+        let deadline = time::now() + Duration::from_millis(2 * timeout_ms);
+        let mut caller = client(plan, self.cluster.http_address(node));
+        let response = caller.send(request, deadline).await.map_err(|error| error.to_string())?;
+        match serde_json::from_slice::<Results>(&response.body) {
+            Ok(all) => Ok(all.results),
+            Err(_) => Err(String::from_utf8_lossy(&response.body).into_owned()),
+        }
+    }
+}
+
+/// Reads from the trace which nodes have served each batch.
+fn handlings(sent: &[Sent]) -> BTreeMap<Batch, Handling> {
+    let mut handlings = BTreeMap::new();
+    for one in sent {
+        let handling = Handling { took_ns: one.to_ns - one.from_ns, served: BTreeMap::new() };
+        handlings.insert(one.batch, handling);
+    }
+    let from_ns = sent.first().map_or(0, |first| first.from_ns);
+    trace::so_far(|trace| {
+        for event in trace.events().skip_while(|event| event.at_ns < from_ns) {
+            let work = match event.kind {
+                node::CopyServed::NAME => Work::Reads,
+                node::DotMinted::NAME => Work::Writes,
+                node::ReadWon::NAME | node::RoundWon::NAME => Work::RegisterReads,
+                _ => continue,
+            };
+            let is_its_batch = |one: &&Sent| {
+                one.batch.work == work && (one.from_ns..=one.to_ns).contains(&event.at_ns)
+            };
+            let Some(one) = sent.iter().find(is_its_batch) else { continue };
+            let server = NodeNo(event.process.machine.number());
+            *handlings.entry(one.batch).or_default().served.entry(server).or_default() += 1;
+        }
+    });
+    handlings
+}
