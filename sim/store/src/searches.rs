@@ -15,6 +15,7 @@ pub(crate) const ALL: &[Search<AnyPlan>] = &[
     protocol(Protocol::Handoff, HEADLINES[1].0, |seed| alone(Protocol::Handoff, seed)),
     protocol(Protocol::Gossip, HEADLINES[2].0, |seed| alone(Protocol::Gossip, seed)),
     protocol(Protocol::Ring, HEADLINES[0].0, |seed| alone(Protocol::Ring, seed)),
+    protocol(Protocol::Replicas, HEADLINES[0].0, |seed| alone(Protocol::Replicas, seed)),
     Search {
         name: "small",
         headline: "",

@@ -11,6 +11,7 @@ mod anti_entropy;
 mod gossip;
 mod handoff;
 mod journal;
+mod replicas;
 mod ring;
 #[cfg(test)]
 mod tests;
@@ -71,6 +72,7 @@ fn execute(plan: &ProtocolPlan, keeping: Keeping) -> (Report, Journal) {
             Protocol::Handoff => handoff::run(plan),
             Protocol::AntiEntropy => anti_entropy::run(plan),
             Protocol::Ring => ring::run(plan),
+            Protocol::Replicas => replicas::run(plan),
         };
         let mut report = journal.report();
         if plan.mutant.is_none() {

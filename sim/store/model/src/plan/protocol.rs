@@ -9,6 +9,8 @@ use super::{Expect, Length, PlanError, VERSION};
 use crate::dice::Dice;
 
 const MEMBERS_MAX: usize = 50;
+/// The most that `replication.n` allows.
+const REPLICAS_MAX: usize = 15;
 const EPISODES_MAX: usize = 1_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +20,7 @@ pub enum Protocol {
     Handoff,
     AntiEntropy,
     Ring,
+    Replicas,
 }
 
 impl Protocol {
@@ -27,6 +30,7 @@ impl Protocol {
             Self::Handoff => "handoff",
             Self::AntiEntropy => "anti-entropy",
             Self::Ring => "ring",
+            Self::Replicas => "replicas",
         }
     }
 }
@@ -61,9 +65,15 @@ impl ProtocolPlan {
             (10, ((7, 20), 3)),
             (3, ((36, MEMBERS_MAX as u64), 1)),
         ]);
-        // The votes on a ring go wrong among few nodes.
-        let ((least, most), episodes) =
-            if protocol == Protocol::Ring { ((3, 5), 6) } else { ((least, most), episodes) };
+        let ((least, most), episodes) = match protocol {
+            // The votes on a ring go wrong among few nodes.
+            Protocol::Ring => ((3, 5), 6),
+            // Each episode is one short history of a key.
+            Protocol::Replicas => ((2, 5), 40),
+            Protocol::Gossip | Protocol::Handoff | Protocol::AntiEntropy => {
+                ((least, most), episodes)
+            }
+        };
         let knobs = if protocol == Protocol::AntiEntropy { knob::OF_EXCHANGES } else { &[] };
         Self {
             version: VERSION,
@@ -90,6 +100,9 @@ impl ProtocolPlan {
     fn check(&self) -> Result<(), String> {
         if !(2..=MEMBERS_MAX).contains(&self.members) {
             return Err(format!("`members` is {}: use 2 to {MEMBERS_MAX}", self.members));
+        }
+        if self.protocol == Protocol::Replicas && self.members > REPLICAS_MAX {
+            return Err(format!("`members` is {}: use 2 to {REPLICAS_MAX} replicas", self.members));
         }
         if self.episodes.len() > EPISODES_MAX {
             return Err(format!("`episodes` takes up to {EPISODES_MAX} numbers"));
