@@ -34,7 +34,7 @@ pub struct Readings {
     /// These three count all nodes, with their background work.
     pub hints: u64,
     pub packets: u64,
-    /// Those of logs. Flushes and compactions depend on the data that a node has by then.
+    /// Those of logs, for single writes. Flushes and compactions depend on the data.
     pub syncs: u64,
 }
 

@@ -30,6 +30,9 @@ const MACHINE: u32 = 5;
 /// The keys of a batch.
 const KEYS: usize = 8;
 
+/// The writes whose syncs are counted.
+const SINGLE_WRITES: usize = 3;
+
 /// A write turns to a fallback after 300 ms, so hints come this long after the load at the latest.
 const AFTERMATH: Duration = Duration::from_millis(400);
 
@@ -94,18 +97,18 @@ async fn measure(cluster: &Arc<Cluster>, machine: MachineId) -> Readings {
         let _plain = rare::suspend();
         let hints = trace::count(node::HintStored::NAME);
         let packets = trace::count(world::PacketSent::NAME);
-        let syncs = trace::count(node::BatchWritten::NAME);
         let mut load = Load { cluster: &cluster, sent: Vec::new(), errors: Vec::new() };
         for node in cluster.plan.node_numbers() {
             load.run_at(node).await;
         }
         time::sleep(AFTERMATH).await;
+        let syncs = load.count_syncs().await;
         Readings {
             batches: handlings(&load.sent),
             errors: load.errors,
             hints: trace::count(node::HintStored::NAME) - hints,
             packets: trace::count(world::PacketSent::NAME) - packets,
-            syncs: trace::count(node::BatchWritten::NAME) - syncs,
+            syncs,
         }
     };
     start_on(machine, work).await.expect("its machine is never stopped")
@@ -143,6 +146,22 @@ impl Load<'_> {
         }
     }
 
+    /// The syncs of all logs for a few single writes. How many writes of a batch share a sync is a
+    /// matter of microseconds, so those are not counted.
+    async fn count_syncs(&mut self) -> u64 {
+        let before = trace::count(node::BatchWritten::NAME);
+        for number in 0..SINGLE_WRITES {
+            let put =
+                json!({"bucket": core::BUCKET, "key": name(number), "value": 0, "context": "*"});
+            self.send(Batch { node: NodeNo(1), work: Work::Writes }, vec![json!({"put": put})])
+                .await;
+            // It does not stand for the batch of that node.
+            self.sent.pop();
+            time::sleep(AFTERMATH / 2).await;
+        }
+        trace::count(node::BatchWritten::NAME) - before
+    }
+
     /// Returns the results of the `operations`, or none if the whole batch fails.
     async fn send(&mut self, batch: Batch, operations: Vec<Value>) -> Vec<Value> {
         let from_ns = now();
@@ -151,7 +170,9 @@ impl Load<'_> {
             Vec::new()
         });
         self.sent.push(Sent { batch, from_ns, to_ns: now() });
-        let has_failed = |one: &&Value| !matches!(one["status"].as_u64(), Some(200 | 300 | 404));
+        // A read may miss the write of the node before, whose sibling may be one too many.
+        let has_failed =
+            |one: &&Value| !matches!(one["status"].as_u64(), Some(200 | 300 | 404 | 409));
         if let Some(failed) = results.iter().find(has_failed) {
             self.errors.push((batch, failed.to_string()));
         }
