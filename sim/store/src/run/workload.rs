@@ -146,6 +146,7 @@ impl run::Workload for Workload {
         if !self.abilities.tells_steps {
             // Only Starling's node promises times.
             (self.terms.deadlines, self.terms.incidents) = Default::default();
+            self.terms.phases.clear();
         }
         self.cluster.used_keys.begin(start_ns);
         self.registers.iter_mut().for_each(|registers| registers.begin(start_ns));

@@ -5,6 +5,7 @@ use crate::plan::ClusterPlan;
 use crate::plan::contract::Contract;
 use crate::plan::deadlines::Deadline;
 use crate::plan::incidents::Incident;
+use crate::plan::phases::Phase;
 
 /// The terms of one run. Without a plan there are no marks, and there is no budget.
 #[derive(Clone, Debug, Default)]
@@ -21,6 +22,7 @@ pub struct Terms {
     pub(crate) faults_ms: u64,
     pub deadlines: Vec<Deadline>,
     pub incidents: Vec<Incident>,
+    pub phases: Vec<Phase>,
     /// True if a buggify point lets several nodes propose for one register.
     pub(crate) has_rivals: bool,
 }
@@ -35,6 +37,7 @@ impl Terms {
             faults_ms: plan.length.faults_ms,
             deadlines: plan.deadlines(),
             incidents: plan.incidents().unwrap_or_default(),
+            phases: plan.phases(),
             has_rivals: plan
                 .rare
                 .iter()

@@ -55,7 +55,11 @@ impl ClusterPlan {
 
     /// True if nodes may lose each other's addresses, and no node of the core can tell them.
     pub fn core_lacks_a_seed(&self) -> bool {
-        let core = self.core();
+        self.lacks_a_seed(&self.core())
+    }
+
+    /// The same for any `core`.
+    pub(super) fn lacks_a_seed(&self, core: &[NodeNo]) -> bool {
         let has_seed = |node: &NodeNo| self.seeds_of(*node).iter().any(|seed| core.contains(seed));
         let keeps_addresses = self.movers().is_empty() && self.losses().0.is_empty();
         !keeps_addresses && !core.iter().all(has_seed)

@@ -59,12 +59,7 @@ impl ClusterPlan {
     /// The incidents in order, if the plan promises anything during its faults. One of all nodes
     /// stands for what is no incident, such as a fault at an unknown time.
     pub(crate) fn incidents(&self) -> Option<Vec<Incident>> {
-        if !matches!(self.contract, None | Some(Contract::Availability)) || !self.is_clean() {
-            return None;
-        }
-        let mut parts = self.parts();
-        parts.retain(|part| !part.nodes.is_empty());
-        parts.sort_by_key(|part| part.span.start);
+        let parts = self.promising_parts()?;
         let mut incidents: Vec<Incident> = Vec::new();
         for part in parts {
             match incidents.last_mut().filter(|last| part.span.start < last.recovered_ms) {
@@ -73,6 +68,17 @@ impl ClusterPlan {
             }
         }
         Some(incidents)
+    }
+
+    /// Its [parts](Self::parts) in order, if the plan promises anything during its faults.
+    pub(super) fn promising_parts(&self) -> Option<Vec<Incident>> {
+        if !matches!(self.contract, None | Some(Contract::Availability)) || !self.is_clean() {
+            return None;
+        }
+        let mut parts = self.parts();
+        parts.retain(|part| !part.nodes.is_empty());
+        parts.sort_by_key(|part| part.span.start);
+        Some(parts)
     }
 
     /// False if links or limits of the plan may fail a request at any time.

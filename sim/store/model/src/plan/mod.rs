@@ -30,6 +30,7 @@ mod json;
 pub mod load;
 mod operation;
 pub mod outage;
+pub(crate) mod phases;
 pub mod protocol;
 pub mod restore;
 mod ring;

@@ -1,11 +1,11 @@
-//! Gossip during the incidents of a plan, and between them. There are no exemptions.
+//! Gossip in each [phase](crate::plan::phases) of a plan. There are no exemptions.
 //!
 //! - A silent node is an [outage](super::outages) for the others. Afterwards all are one core.
 //! - `bridged`: while some links of a node are cut, all nodes stay up for each other. Others pass
 //!   its heartbeats on, so few probes are needed.
 //! - `relayed-ping`: a node that asks another one to ping a third gets the response.
 
-use super::{Span, Watch};
+use super::{Span, Watch, is_gone};
 use crate::evidence::Concern;
 use crate::evidence::Evidence;
 use crate::evidence::core::Core;
@@ -13,9 +13,10 @@ use crate::evidence::{Health, Noted, Process};
 use crate::machine::NodeNo;
 use crate::oracle::story::seconds;
 use crate::oracle::{Check, Invariant, Ledger};
-use crate::plan::incidents::Failure;
 
 /// Nodes whose link is cut stay up for each other while a third one reaches both.
+///
+/// A node that returns behind such a link is marked up within the detection bound.
 const BRIDGED: Check = Check::liveness(Invariant::FailureDetection, "bridged");
 /// A ping through a helper gets its response while all three nodes are well.
 const RELAYED: Check = Check::liveness(Invariant::FailureDetection, "relayed-ping");
@@ -33,41 +34,54 @@ const SLACK_NS: u64 = 1_000_000;
 impl Watch<'_> {
     pub(super) fn judge_incidents(&self, evidence: &Evidence, found: &mut Ledger) {
         let terms = &evidence.terms;
-        let core = |outside: Vec<NodeNo>, from_ms, to_ms| Core {
-            nodes: self.nodes().into_iter().filter(|node| !outside.contains(node)).collect(),
-            outside,
-            from_ns: terms.ns(from_ms),
-            until_ns: terms.ns(to_ms).saturating_sub(SLACK_NS),
-            ..Core::default()
-        };
-        for (at, one) in terms.incidents.iter().enumerate() {
-            let steady =
-                core(one.nodes.iter().copied().collect(), one.steady.start, one.steady.end);
-            if one.how == Failure::Silent && steady.nodes.len() >= 2 {
-                self.judge_outages(evidence, &steady, found);
-            } else if one.how == Failure::Bridged {
-                self.judge_bridge(evidence, &steady, found);
+        for phase in &terms.phases {
+            let core = Core {
+                nodes: self.nodes().difference(&phase.silent).copied().collect(),
+                outside: phase.silent.iter().copied().collect(),
+                from_ns: terms.ns(phase.span.start),
+                until_ns: terms.ns(phase.span.end).saturating_sub(SLACK_NS),
+                ..Core::default()
+            };
+            if let Some(bridged) = phase.bridged {
+                self.judge_bridge(evidence, &core, bridged, found);
+            } else if core.nodes.len() >= 2 {
+                self.judge_outages(evidence, &core, found);
             }
-            let next_ms = terms.incidents.get(at + 1).map_or(u64::MAX, |next| next.span.start);
-            self.judge_outages(evidence, &core(Vec::new(), one.span.end, next_ms), found);
         }
         self.judge_pings(evidence, found);
     }
 
-    fn judge_bridge(&self, evidence: &Evidence, core: &Core, found: &mut Ledger) {
+    /// True if a node is down as the time of `core` begins, or is still taken for down.
+    fn begins_with_an_outage(&self, core: &Core) -> bool {
+        let start = Span { from_ns: core.from_ns, to_ns: core.from_ns };
+        let misses_a_node = |observer: &Process| {
+            let is_missed = |node: &NodeNo| {
+                self.wrong_belief(observer, *node, start, |state| !is_gone(state)).is_some()
+            };
+            core.nodes.iter().any(is_missed)
+        };
+        !core.outside.is_empty() || self.running(start).any(misses_a_node)
+    }
+
+    /// Checks the nodes of `core`, of which `bridged` is cut off from some.
+    fn judge_bridge(&self, evidence: &Evidence, core: &Core, bridged: NodeNo, found: &mut Ledger) {
         let interval_ns = self.membership.interval_ns;
-        let span =
-            Span { from_ns: core.from_ns + SPREAD_INTERVALS * interval_ns, to_ns: core.until_ns };
+        let spread_ns = if self.begins_with_an_outage(core) {
+            self.membership.down_within_ns
+        } else {
+            SPREAD_INTERVALS * interval_ns
+        };
+        let span = Span { from_ns: core.from_ns + spread_ns, to_ns: core.until_ns };
         let Some(length_ns) = span.to_ns.checked_sub(span.from_ns) else { return };
-        let hidden = self.hidden_from(core.outside[0], span);
-        if core.nodes.iter().all(|node| hidden.contains(node)) {
+        let hidden = self.hidden_from(bridged, span);
+        if core.nodes.iter().all(|node| *node == bridged || hidden.contains(node)) {
             return;
         }
-        for observer in self.running(span) {
+        for observer in self.running(span).filter(|process| core.nodes.contains(&process.node)) {
             let notes = evidence.notes.iter().filter(|note| {
                 note.node == observer.node && (span.from_ns..span.to_ns).contains(&note.at_ns)
             });
-            for node in self.nodes().into_iter().filter(|node| *node != observer.node) {
+            for &node in core.nodes.iter().filter(|node| **node != observer.node) {
                 found.count(BRIDGED, None);
                 let probes = notes.clone().filter(|note| note.what == Noted::Probed(node)).count();
                 let is_often = probes as u64 > 3.max(length_ns / interval_ns / PROBE_INTERVALS);
@@ -78,9 +92,8 @@ impl Watch<'_> {
                 if let Some(wrong) = belief.map(|belief| belief.words).or(often) {
                     let (from, until) = (seconds(core.from_ns), seconds(core.until_ns));
                     let words = format!(
-                        "{wrong}. From {from} to {until}, only links of {} were cut, and another \
-                         node reached both sides.",
-                        core.outside[0]
+                        "{wrong}. From {from} to {until}, links of {bridged} were cut, and another \
+                         node reached both sides."
                     );
                     let concern = Concern::Member { observer: observer.node, member: node };
                     found.report_at(BRIDGED, at_ns, words).concerns(concern);

@@ -11,7 +11,8 @@ use crate::evidence::{
     Disturbance, Effect, HintChange, HintNote, Hints, KeyIndex, Note, Noted, Removed,
 };
 use crate::machine::NodeNo;
-use crate::plan::incidents::{self, Failure};
+use crate::plan::incidents::Failure;
+use crate::plan::phases::Phase;
 
 /// n3 is paused from 5 s to 9 s. Gossip has an interval of 100 ms, and links take 1 ms.
 fn phase(beliefs: &str, faults: &[Disturbance]) -> Evidence {
@@ -167,13 +168,13 @@ fn an_incident_is_a_case_of_gossip_only_if_it_outlasts_the_bound() {
     ] {
         let (mut run, span) = (phase(beliefs, &[]), 5_000..to_ms);
         run.core = None;
-        run.terms.incidents = vec![incidents::Incident {
-            nodes: [NodeNo(3)].into(),
-            steady: span.clone(),
-            span,
-            recovered_ms: 0,
-            how,
-        }];
+        let during = match how {
+            Failure::Silent => Some(Phase { span, silent: [NodeNo(3)].into(), bridged: None }),
+            Failure::Bridged => Some(Phase { span, bridged: Some(NodeNo(3)), ..Phase::default() }),
+            Failure::Deaf | Failure::Partial => None,
+        };
+        let after = Phase { span: to_ms..u64::MAX, ..Phase::default() };
+        run.terms.phases = during.into_iter().chain([after]).collect();
         assert_eq!(verdict(&run, check), expected, "{how:?} until {to_ms}: {beliefs}");
     }
 }

@@ -1,4 +1,5 @@
-//! Draws the faults of the contract `availability`: one incident at a time, on clean links.
+//! Draws the faults of the contract `availability`: one incident at a time, on clean links. An
+//! incident may have two faults.
 
 use std::ops::Range;
 
@@ -40,7 +41,7 @@ pub(super) fn incidents(plan: &mut ClusterPlan, rng: &mut Die) {
         plan.connected_ms() + rng.within(3_250, 5_750) + 24 * plan.delays().slowest_ms();
     let mut for_ms = (rng.within(17, 26) * interval_ms).max(rng.within(4_000, 14_000));
     while at_ms + 2_000 < plan.length.faults_ms {
-        let kinds: [(u64, Draw); 7] = [
+        let kinds: [(u64, Draw); 8] = [
             (10, silence),
             (3, trouble),
             (4, cut_links),
@@ -48,6 +49,7 @@ pub(super) fn incidents(plan: &mut ClusterPlan, rng: &mut Die) {
             (2, several),
             (1, stutter),
             (3, maintenance),
+            (8, two_at_once),
         ];
         let before = plan.clone();
         rng.weighted(&kinds)(plan, rng, node, [at_ms, for_ms]);
@@ -172,6 +174,20 @@ fn cut_links(plan: &mut ClusterPlan, rng: &mut Die, node: NodeNo, [at_ms, for_ms
             StoreFault::Crash { node: one[0] },
         );
     }
+}
+
+/// It is silent until the others have marked it down. A second fault begins meanwhile, and outlasts
+/// its return by the detection bound.
+fn two_at_once(plan: &mut ClusterPlan, rng: &mut Die, node: NodeNo, [at_ms, for_ms]: [u64; 2]) {
+    let silent_ms = rng.within(9, 14) * plan.interval_ms();
+    silence(plan, rng, node, [at_ms, silent_ms]);
+    let second_ms = at_ms + rng.within(0, silent_ms);
+    let left_ms = at_ms + silent_ms - second_ms + for_ms;
+    let other = rng.pick(&others(plan, node));
+    let seconds: [(u64, (Draw, NodeNo)); 3] =
+        [(2, (cut_links, node)), (1, (cut_links, other)), (2, (silence, other))];
+    let (second, at) = rng.weighted(&seconds);
+    second(plan, rng, at, [second_ms, left_ms]);
 }
 
 /// An operator wants to stop a storage node, while this one may be down or have a full disk.
