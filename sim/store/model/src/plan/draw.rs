@@ -13,6 +13,7 @@ mod crossed;
 mod extras;
 mod fault;
 mod incidents;
+mod limits;
 mod odd;
 mod outages;
 mod races;
@@ -86,6 +87,8 @@ const FEATURES: &[Feature] = features! {
      35 Setup     cluster::proxy,
     100 Setup     cluster::settings,
       1 Setup     cluster::many_partitions,
+     12 Setup     limits::setting_at_its_limit,
+      2 Setup     limits::all_are_replicas,
      20 Setup     cluster::read_one_write_all,
     100 Rough     cluster::tight_limits,
      10 Rough     cluster::no_hints,
@@ -110,6 +113,7 @@ const FEATURES: &[Feature] = features! {
      15 Setup     odd::piles,
      40 Setup     renewals::keep_alives,
      60 Setup     requests::reads_after,
+     15 Rough     limits::large_values,
      82 Incidents incidents::incidents,
     100 Incidents incidents::busy_change,
      14 Faults    fault::replaced_directory,
