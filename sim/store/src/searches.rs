@@ -24,6 +24,14 @@ pub(crate) const ALL: &[Search<AnyPlan>] = &[
         per_main_seed: 6,
         draw: |seed| AnyPlan::Cluster(ClusterPlan::draw_small(seed)),
     },
+    Search {
+        name: "disaster",
+        headline: HEADLINES[0].0,
+        in_sweep: 28,
+        in_explore: 0,
+        per_main_seed: 1,
+        draw: |seed| AnyPlan::Cluster(ClusterPlan::draw_disaster(seed)),
+    },
     load(BACKLOG, |seed| AnyPlan::Load(LoadPlan::draw_backlog(seed))),
     load(SICKNESS, |seed| AnyPlan::Load(LoadPlan::draw_sickness(seed))),
 ];

@@ -129,7 +129,7 @@ impl<'a> Replies<'a> {
         if self.would_fail_for_a_loss(write, acks) {
             return Some(Promise { exemption: self.exemption });
         }
-        let disaster = disaster::exemption(self.evidence, write.start_ns, effective_until(self.op));
+        let disaster = disaster::exemption_of_read(self.evidence, write, self.op);
         let exemption =
             self.exemption.or(disaster).or_else(|| match overlap.saturating_sub(acks.hinted) {
                 _ if have_other_rings(self.evidence, self.op, write) => Some("ring-unheard"),
@@ -233,7 +233,13 @@ impl<'a> Replies<'a> {
         }
         let stays_lost = |loss: &&Loss| {
             let mut others = homes.iter().filter(|other| **other != loss.node);
-            loss.is_silent || others.any(|other| was_away(evidence, *other, loss.at_ns, end_ns))
+            // A replica that has lost the write too was no source while it was away for that.
+            let is_missed = |other: &NodeNo| {
+                let own = losses.iter().find(|own| own.node == *other && !own.is_silent);
+                let from_ns = loss.at_ns.max(own.map_or(0, |own| own.at_ns + 1));
+                was_away(evidence, *other, from_ns, end_ns)
+            };
+            loss.is_silent || others.any(is_missed)
         };
         (losses.iter().filter(stays_lost).count() >= overlap).then_some("source-unreachable")
     }

@@ -12,6 +12,7 @@
 //! ```
 
 mod commands;
+mod disasters;
 mod requests;
 mod states;
 

@@ -122,7 +122,7 @@ pub(super) fn remove(case: &mut Case) {
 }
 
 /// Most storage nodes die with their disks.
-fn give_up(case: &mut Case) {
+pub(super) fn give_up(case: &mut Case) {
     let (change, owners) = begin(case, 0);
     if owners.len() < 3 {
         return;

@@ -117,7 +117,7 @@ fn damaged(case: &mut Case) {
     case.fault_of_kind(kind);
 }
 
-fn old_disk(case: &mut Case) {
+pub(super) fn old_disk(case: &mut Case) {
     let node = case.one_of(&case.plan.owners());
     let what = case.die.weighted(&[
         (4, StoreFault::RolledBackDisk { node, restarted: false }),
@@ -127,7 +127,7 @@ fn old_disk(case: &mut Case) {
     case.fault(what);
 }
 
-fn most_empty(case: &mut Case) {
+pub(super) fn most_empty(case: &mut Case) {
     for node in case.most_owners() {
         let for_ms = case.until_ms - case.from_ms + case.die.magnitude(1, 500);
         case.plan.add_fault(At::Ms(case.from_ms), for_ms, StoreFault::WipedDisk { node });
@@ -136,7 +136,7 @@ fn most_empty(case: &mut Case) {
 
 /// All founders start on empty directories. Then some or all get their disks back, as after a new
 /// deployment or a late mount. Other nodes may be away meanwhile.
-fn founded_again(case: &mut Case) {
+pub(super) fn founded_again(case: &mut Case) {
     let (owners, from_ms) = (case.plan.owners(), case.from_ms);
     let for_ms = (case.until_ms - from_ms).max(6_000);
     case.last_until(from_ms + for_ms + 3_000);
