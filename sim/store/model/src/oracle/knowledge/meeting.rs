@@ -20,8 +20,8 @@
 //! not learned of its removal. The contacted node is not a storage node throughout. Only strict
 //! reads confirm the ring.
 //!
-//! Exemption `source-unreachable`: A replica lost the write, and another home replica was
-//! unreachable between that and the read. A replica recovers from live ones only.
+//! Exemption `source-unreachable`: A replica lost the write, and another home replica that may
+//! have it was unreachable between that and the read. A replica recovers from live ones only.
 
 use std::collections::BTreeSet;
 
@@ -221,6 +221,9 @@ impl<'a> Replies<'a> {
         // A replica that moved since may have lost the write at any of its nodes.
         let from_ns = write.start_ns.saturating_sub(evidence.rules.recovery_ns);
         let holders = evidence.holders(view.key, write.node, from_ns, end_ns);
+        let may_have_moved = acks.hinted > 0
+            || evidence.rules.n_changes
+            || holders.iter().any(|nodes| nodes.len() > 1);
         let homes: BTreeSet<NodeNo> = holders.into_iter().flatten().collect();
         let (near, far): (Vec<NodeNo>, Vec<NodeNo>) =
             homes.iter().partition(|home| evidence.are_near(self.op.node, **home));
@@ -233,11 +236,10 @@ impl<'a> Replies<'a> {
         }
         let stays_lost = |loss: &&Loss| {
             let mut others = homes.iter().filter(|other| **other != loss.node);
-            // A replica that has lost the write too was no source while it was away for that.
+            // One that has lost the write too is not missed, unless a replica has moved to it.
             let is_missed = |other: &NodeNo| {
-                let own = losses.iter().find(|own| own.node == *other && !own.is_silent);
-                let from_ns = loss.at_ns.max(own.map_or(0, |own| own.at_ns + 1));
-                was_away(evidence, *other, from_ns, end_ns)
+                (may_have_moved || losses.iter().all(|own| own.node != *other))
+                    && was_away(evidence, *other, loss.at_ns, end_ns)
             };
             loss.is_silent || others.any(is_missed)
         };

@@ -23,8 +23,11 @@ const DISASTERS: &[Row] = &[
 /// Each key has one of so many clients, so that all writes end before the disaster.
 const CLIENTS: usize = 12;
 
-/// The reads are spread over this time, within which a recovery ends.
-const READS_MS: u64 = 14_000;
+/// The reads are spread over this time. A recovery ends early in it.
+const READS_MS: u64 = 10_000;
+
+/// After a change of the ring, the operator watches it for so much longer.
+const WATCHED_MS: u64 = 8_000;
 
 impl ClusterPlan {
     /// The plan of a small cluster with a disaster.
@@ -95,7 +98,8 @@ fn write_and_read(case: &mut Case) {
         At::Ms(at_ms) => Some(at_ms + fault.for_ms),
         At::On(_) => None,
     });
-    let over_ms = ends_ms.max().unwrap_or(case.until_ms);
+    let watched_ms = if case.plan.changes.is_empty() { 0 } else { WATCHED_MS };
+    let over_ms = ends_ms.max().unwrap_or(case.until_ms) + watched_ms;
     case.last_until(over_ms + READS_MS + 500);
     let Case { plan, die, from_ms, .. } = case;
     let clients = Vec::from_iter((0..CLIENTS).map(|_| add_client(plan)));
@@ -116,10 +120,10 @@ fn write_and_read(case: &mut Case) {
             after_ms: None,
         };
         let get = Operation {
-            at_ms: over_ms + die.within(0, READS_MS),
+            at_ms: over_ms + die.within(READS_MS / 5, READS_MS),
             node: die.pick(&nodes),
             action: Action::Get,
-            level: Some(die.pick(&[Level::One, Level::Quorum])),
+            level: Some(die.pick(&[Level::One, Level::Quorum, Level::All])),
             ..put.clone()
         };
         let mut history = vec![put.clone(), get];
