@@ -116,6 +116,9 @@ impl Reading {
 
     /// What the clock shows at `now`; `None`: the reading is too old to tell, or void.
     pub fn at(self, now: LocalTime) -> Option<Interval> {
+        if mutant("old-clock-readings-count") {
+            return self.counted_on(now);
+        }
         self.counted_on(now).filter(|_| now.monotonic.since(self.sent.monotonic) <= FRESH_FOR)
     }
 
@@ -178,7 +181,8 @@ impl Interval {
     /// The own clock if this one may be equal to it, and otherwise this one.
     fn or_own(self, own_ms: u64) -> Self {
         let own = Self::exactly(own_ms);
-        if self.lead_ms(own).unsigned_abs() <= TOLERANCE_MS { own } else { self }
+        let tolerance_ms = if mutant("small-skew-is-ignored") { REPORTED_MS } else { TOLERANCE_MS };
+        if self.lead_ms(own).unsigned_abs() <= tolerance_ms { own } else { self }
     }
 }
 
@@ -219,7 +223,9 @@ impl MajorityTime {
             own_ms.max(clock.min_ms).min(clock.max_ms)
         };
         let latest = |clock: Interval| clock.or_own(own_ms).max_ms;
-        let is_not_passed = |at_ms: &u64| suffice(&|clock| latest(clock) <= *at_ms);
+        let is_not_passed = |at_ms: &u64| {
+            suffice(&|clock| latest(clock) <= *at_ms) || mutant("slowest-clock-starts-a-ttl")
+        };
         let time = Self {
             certain_ms: reached(&|clock| clock.min_ms)?,
             now_ms: reached(&nearest)?,

@@ -441,7 +441,10 @@ impl Shared {
         let number = channel.pending.insert(head.deadline, channel.outbox.position());
         let fence = self.local.fence().load(Ordering::Acquire);
         let remaining = head.deadline.since(now);
-        let bytes_max = options.payload_bytes_max;
+        let mut bytes_max = options.payload_bytes_max;
+        if bytes_max > 1 << 20 && starling_runtime::mutant("messages-end-at-a-megabyte") {
+            bytes_max = 1 << 20;
+        }
         let ping_id =
             request.ping_id().filter(|_| channel.level() < Some(FormatLevel::REPORT_TAGS));
         let out = &mut channel.outbox.frames;

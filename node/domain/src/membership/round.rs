@@ -391,7 +391,8 @@ impl Machine {
             entry.record.version = version;
             let beats = version.beat.heartbeat() - known.beat.heartbeat();
             entry.late_beats = entry.late_beats.saturating_add(beats);
-            if source == Source::Itself || !self.is_late(hash, now) {
+            let stays_down = entry.health == Health::Down && mutant("hearsay-revives-no-member");
+            if source == Source::Itself || !self.is_late(hash, now) && !stays_down {
                 self.note_alive(hash, version.beat, now, out);
             }
         }

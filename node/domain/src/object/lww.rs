@@ -80,10 +80,12 @@ pub fn stamp(state: Option<&Object>, seen: Seen<'_>, now_ms: u64, dot: Dot) -> u
     let mut stamp = if mutant("last-write-ignores-its-clock") { 1 } else { now_ms };
     let highest = state.and_then(Object::highest);
     if let Some((ms, top)) = highest.filter(|_| !mutant("last-write-trusts-its-clock")) {
-        stamp = stamp.max(if dot > top { ms } else { ms.saturating_add(1) });
+        let wins_a_tie = dot > top || mutant("equal-stamp-ignores-the-dot");
+        stamp = stamp.max(if wins_a_tie { ms } else { ms.saturating_add(1) });
     }
     if !knows(state, seen.context) {
-        stamp = stamp.max(seen.newest_ms.saturating_add(1));
+        let step_ms = if mutant("stamp-only-equals-its-token") { 0 } else { 1 };
+        stamp = stamp.max(seen.newest_ms.saturating_add(step_ms));
     }
     stamp
 }

@@ -65,8 +65,10 @@ impl Object {
         let next_ms = |stamp: u64| (stamp >> TIEBREAK_BITS) + 1;
         let time_ms = now_ms.max(next_ms(self.context.counter(CLOCK))).min(TIME_MS_MAX);
         let time_ms = self.renewals.values().copied().map(next_ms).fold(time_ms, u64::max);
+        let time_ms = if mutant("renewal-trusts-its-clock") { now_ms } else { time_ms };
         let stamp = time_ms.saturating_mul(1 << TIEBREAK_BITS) | u64::from(tiebreak);
-        for sibling in self.siblings.iter_mut().filter(|s| s.visible(now_ms).is_some()) {
+        let visible_ms = if mutant("renewal-revives-expired-values") { 0 } else { now_ms };
+        for sibling in self.siblings.iter_mut().filter(|s| s.visible(visible_ms).is_some()) {
             sibling.expires_at_ms = Some(expires_at_ms);
             self.renewals.insert(sibling.dot, stamp);
             self.context.add_through(Dot { actor: CLOCK, counter: stamp });

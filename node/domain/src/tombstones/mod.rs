@@ -112,7 +112,8 @@ pub const TICK: Duration = Duration::from_millis(200);
 impl RunningTime {
     /// Adds the time that has passed since the last tick.
     pub fn tick(&mut self, passed: Duration) {
-        self.ran += passed.min(TICK * 2);
+        self.ran +=
+            if mutant("pause-counts-as-running-time") { passed } else { passed.min(TICK * 2) };
     }
 
     /// Time that the process has run.

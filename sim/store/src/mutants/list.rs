@@ -112,6 +112,7 @@ const REPLICATION: &[Bug] = &[
         "disconnect-drops-pending-copies",
         "a write stops being replicated when its client disconnects",
     ),
+    ("messages-end-at-a-megabyte", "a pair of the largest size does not fit into a message"),
     ("copy-is-acked-unstored", "a replica acks an object with many siblings without storing it"),
     ("no-read-repair", "reads repair nothing"),
     ("copy-overwrites", "a replica overwrites its object instead of merging"),
@@ -144,6 +145,8 @@ const CAUSALITY: &[Bug] = &[
     ("returned-actor-is-used-again", "an actor is used again though an old token brought it back"),
     ("hot-key-takes-new-actors", "each write of a key with many actors takes one more"),
     ("fallback-mints-on-its-hint", "a fallback that coordinates builds on the hint that it has"),
+    ("equal-stamp-ignores-the-dot", "a later write with an equal timestamp can lose"),
+    ("stamp-only-equals-its-token", "a write can lose to one that only its token knows"),
     ("last-write-trusts-its-clock", "a later write loses if its node's clock is behind"),
     ("young-actors-are-pruned", "pruning drops young actors"),
     (
@@ -183,6 +186,11 @@ const EXPIRY: &[Bug] = &[
     ("removed-before-it-expires", "a value with a ttl is collected before it expires"),
     ("keep-alive-is-a-write", "a PATCH writes the value again, so it survives a delete"),
     ("keep-alive-changes-nothing", "a PATCH is acked, and the old expiry stays"),
+    ("old-clock-readings-count", "a clock votes long after it was last heard"),
+    ("small-skew-is-ignored", "a node keeps its own time if that is under 2 s off"),
+    ("slowest-clock-starts-a-ttl", "a TTL counts from the slowest clock of the replicas"),
+    ("renewal-trusts-its-clock", "a later PATCH loses if its node's clock is behind"),
+    ("renewal-revives-expired-values", "a PATCH also renews the siblings that have expired"),
     ("longest-lifetime-wins", "merging drops a PATCH that shortens a lifetime"),
 ];
 
@@ -233,6 +241,8 @@ const ANTI_ENTROPY: &[Bug] = &[
     ("one-exchange-verifies-a-copy", "a copy is verified after an exchange with one other replica"),
     ("unverified-leaf-counts", "an unverified replica confirms a read by its Merkle tree"),
     ("unverified-copy-is-read", "a copy that may lack acked writes counts in reads"),
+    ("last-copy-is-not-sent", "an old copy keeps the keys that only it has to itself"),
+    ("hand-off-sends-one-page", "a former holder hands off only its first keys"),
     ("absence-proves-a-delete", "a restored copy drops all that a verified one lacks"),
     ("watermarks-are-not-saved", "a restart forgets which tombstones were collected"),
     ("unverified-copy-spreads-old-values", "a copy that may be old sends its values to the others"),
@@ -260,6 +270,7 @@ const ANTI_ENTROPY: &[Bug] = &[
 ];
 
 const TOMBSTONES: &[Bug] = &[
+    ("pause-counts-as-running-time", "a paused node confirms before it has read old messages"),
     (
         "tombstones-are-collected-at-once",
         "tombstones are collected while old requests are under way",
@@ -307,6 +318,7 @@ const MEMBERSHIP: &[Bug] = &[
     ("name-is-taken-from-a-beating-process", "a copy takes the name after two of three heartbeats"),
     ("one-report-means-down", "one member is enough to declare another one down"),
     ("reports-outweigh-heartbeats", "a member is declared down though its heartbeat just came"),
+    ("hearsay-revives-no-member", "a member that returns behind a cut link stays down"),
     ("down-members-stay-down", "a member that was down is never up again"),
     ("old-heartbeat-is-a-sign-of-life", "a heartbeat that is heard again counts as a sign of life"),
     (

@@ -80,6 +80,9 @@ async fn offer(
         dropped.extend(drops_a_value(own, &keep, now_ms).then(|| (key.clone(), own.clone())));
         to_send.extend((!send.is_empty()).then(|| (key.clone(), Arc::new(send))));
     }
+    if to_send.len() > 4 && mutant("hand-off-sends-one-page") {
+        to_send.truncate(4);
+    }
     // This node removes its copy next.
     let sent = sessions.iter().map(|session| session.send(partition, to_send.clone(), Ack::Synced));
     try_join_all(sent).await?;
@@ -125,6 +128,9 @@ impl Session {
         drop(one_at_a_time);
         if was_written {
             return Err(SessionError::Written);
+        }
+        if mutant("last-copy-is-not-sent") {
+            to_send.clear();
         }
         self.send(partition, to_send, Ack::Merged).await
     }
