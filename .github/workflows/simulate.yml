@@ -68,7 +68,8 @@ jobs:
         env:
           PART: ${{ matrix.part }}
         run: |
-          ./starling-sim sweep --search gossip,handoff,anti-entropy,ring,small --count 100000 \
+          ./starling-sim sweep --count 100000 \
+            --search gossip,handoff,anti-entropy,ring,replicas,small,disaster \
             --base "$((GITHUB_RUN_NUMBER * 1000000 + PART * 100000))" --time-budget 10m \
             --keep-going --minimize --summary "$GITHUB_STEP_SUMMARY"
       - name: Under steady load

@@ -255,14 +255,14 @@ fn short_plan(seed: u64) -> String {
 fn a_sweep_runs_each_protocol_alone_first_and_keeps_its_digest() {
     let all = text(&sim(&["sweep", "--seeds", "3..5"]).output().unwrap());
     let main = text(&sim(&["sweep", "--seeds", "3..5", "--search", "main"]).output().unwrap());
-    for name in ["anti-entropy", "ring", "handoff", "gossip"] {
+    for name in ["anti-entropy", "disaster", "replicas", "ring", "handoff", "gossip"] {
         assert!(
-            all.contains(&format!("  {:<19} passed 2 of 2 runs", format!("{name} alone"))),
+            all.contains(&format!("  {:<19} passed 2 of 2 runs", format!("search {name}"))),
             "{all}"
         );
     }
     let digest = main.lines().find(|line| line.starts_with("digest")).unwrap();
-    assert!(all.contains(digest) && !main.contains("alone"), "{all}{main}");
+    assert!(all.contains(digest) && !main.contains("  search "), "{all}{main}");
     assert!(all.contains("runs       2: all ok"), "{all}");
     let unknown = sim(&["sweep", "--search", "paxos"]).output().unwrap();
     assert_eq!(unknown.status.code(), Some(64));

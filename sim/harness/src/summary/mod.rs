@@ -360,7 +360,7 @@ impl Summary {
                 put(&mut page, title);
             }
             for ((_, name), runs) in searches {
-                let (name, hours) = (format!("  {name} alone"), runs.simulated_ms as f64 / 3.6e6);
+                let (name, hours) = (format!("  search {name}"), runs.simulated_ms as f64 / 3.6e6);
                 let SearchRuns { all, failed, .. } = runs;
                 put(
                     &mut page,

@@ -8,8 +8,13 @@ use super::*;
 use crate::plan::any::AnyPlan;
 use crate::subject::Store;
 
-const ALL: [Protocol; 4] =
-    [Protocol::Gossip, Protocol::Handoff, Protocol::AntiEntropy, Protocol::Ring];
+const ALL: [Protocol; 5] = [
+    Protocol::Gossip,
+    Protocol::Handoff,
+    Protocol::AntiEntropy,
+    Protocol::Ring,
+    Protocol::Replicas,
+];
 
 #[test]
 fn a_plan_passes_and_replays_from_its_file() {
@@ -81,6 +86,13 @@ fn mutants_fail_in_their_checks_with_a_short_trace() {
         (Protocol::Ring, "unadmitted-directory-serves", "/one-holder]"),
         (Protocol::Ring, "receiver-denies-what-it-took", "/one-holder]"),
         (Protocol::Ring, "old-copy-is-discarded", "/last-copy-kept]"),
+        (Protocol::Replicas, "equal-stamp-ignores-the-dot", "/versions]"),
+        (Protocol::Replicas, "slowest-clock-starts-a-ttl", "/lifetime]"),
+        (Protocol::Replicas, "renewal-trusts-its-clock", "/latest-renewal]"),
+        (Protocol::Replicas, "keep-alive-needs-a-context", "/patch-refusal]"),
+        (Protocol::Replicas, "removed-before-it-expires", "/collected-when-dead]"),
+        (Protocol::Replicas, "tombstone-is-collected-too-early", "/stays-deleted]"),
+        (Protocol::Replicas, "digest-leaves-context-out", "/equal-copies]"),
     ] {
         let explain = |seed| {
             let mut plan = ProtocolPlan::draw(protocol, seed);
@@ -104,6 +116,7 @@ fn an_impossible_plan_is_refused_by_name() {
         (r#""protocol":"paxos","members":3"#, "unknown variant `paxos`"),
         (r#""protocol":"gossip","members":1"#, "use 2 to 50"),
         (r#""protocol":"gossip","members":51"#, "use 2 to 50"),
+        (r#""protocol":"replicas","members":16"#, "use 2 to 15"),
         (r#""protocol":"gossip","members":3,"rare":["x"]"#, "or knob \"x\""),
         (r#""protocol":"gossip","members":3,"mutant":"x""#, "no mutant \"x\""),
         (r#""protocol":"gossip","members":3,"faults":[]"#, "unknown field `faults`"),
