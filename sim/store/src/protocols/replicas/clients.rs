@@ -33,6 +33,9 @@ const PATCH: Check = Check::safety(Invariant::Availability, "patch-refusal");
 /// No copy gets a write again that a collected object had replaced.
 const STAYS_DELETED: Check = Check::safety(Invariant::Resurrection, "stays-deleted");
 
+/// Some values outlast the quiet time of a collection.
+const TTL_MAX_MS: u64 = 60_000;
+
 /// The causal context that a client has received.
 #[derive(Clone, Default)]
 pub(super) struct Token {
@@ -56,11 +59,22 @@ impl Cluster {
         let last = self.promises.writes.last().and_then(|write| write.value);
         let is_retry = die.chance(10);
         let value = if is_retry { last } else { None };
-        self.write(node, Some(value.unwrap_or(self.promises.writes.len())), die);
+        let value = value.unwrap_or(self.promises.writes.len());
+        self.write(node, Some(value), self.any_token(die), die);
     }
 
     pub(super) fn delete(&mut self, node: usize, die: &mut Die) {
-        self.write(node, None, die);
+        self.write(node, None, self.any_token(die), die);
+    }
+
+    /// Deletes all that the replicas have, and begins to collect it while old copies are under way.
+    pub(super) fn delete_all(&mut self, node: usize, die: &mut Die) {
+        self.exchange();
+        self.send_copy(node, die);
+        let token = Token::of(&self.read(node, die));
+        self.write(node, None, Some(token), die);
+        self.exchange();
+        self.begin_round();
     }
 
     /// The last token, an older one, or none.
@@ -70,16 +84,16 @@ impl Cluster {
         die.pick(&[Some(last), Some(any), None])
     }
 
-    fn write(&mut self, asked: usize, value: Option<usize>, die: &mut Die) {
+    fn write(&mut self, asked: usize, value: Option<usize>, token: Option<Token>, die: &mut Die) {
         // A proxy works out the expiry, and forwards the write.
         let number = if asked == self.proxy() { die.index(self.proxy()) } else { asked };
         if !self.reaches(asked, number) {
             return;
         }
         let has_ttl = value.is_some() && die.chance(self.ttl_percent);
-        let ttl_ms = has_ttl.then(|| die.magnitude(200, 20_000));
+        let ttl_ms = has_ttl.then(|| die.magnitude(200, TTL_MAX_MS));
         let expiry = ttl_ms.map(|ttl_ms| expiry(self.request_time(asked), ttl_ms));
-        let token = self.any_token(die).unwrap_or_default();
+        let token = token.unwrap_or_default();
         let RequestTime { time, order, .. } = self.request_time(number);
         let now_s = self.local_time(number).wall_ms / 1_000;
 
@@ -162,7 +176,7 @@ impl Cluster {
         if found.is_err() {
             return;
         }
-        let ttl_ms = die.magnitude(200, 20_000);
+        let ttl_ms = die.magnitude(200, TTL_MAX_MS);
         let expiry = expiry(at, ttl_ms);
         let tiebreak = die.within(0, u16::MAX.into()) as u16;
         version.object.renew(renewal::Renewal { expires_at_ms: expiry.at_ms, now_ms, tiebreak });

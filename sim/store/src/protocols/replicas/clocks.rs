@@ -76,6 +76,15 @@ impl Cluster {
         }
     }
 
+    /// Corrects all clocks, and sets that of `node` once they count as right again.
+    pub(super) fn set_another_clock(&mut self, node: usize, die: &mut Die) {
+        for other in 0..self.nodes.len() {
+            self.step_clock(other, 0);
+        }
+        self.run_for(FORGOTTEN_MS);
+        self.set_clock(node, die);
+    }
+
     pub(super) fn step_clock(&mut self, node: usize, offset_ms: i64) {
         let now_ms = self.now_ms();
         let stepped = &mut self.nodes[node];

@@ -117,15 +117,18 @@ impl Cluster {
         })
     }
 
-    /// The replicas are equal. If their key is dead, one round must collect it.
+    /// The replicas are equal. One round must collect their key if it is dead, and only then.
     pub(super) fn check_collection(&mut self) {
         let version = &self.nodes[DRIVER].copy;
-        if version.object.is_empty() || !self.has_ended(version, |end| end.latest_ms) {
-            return;
-        }
+        let is_dead = !version.object.is_empty() && self.has_ended(version, |end| end.latest_ms);
         self.round = None;
         self.begin_round();
-        self.run_for(COLLECTED_WITHIN_MS);
+        if self.round.is_some() {
+            self.run_for(COLLECTED_WITHIN_MS);
+        }
+        if !is_dead {
+            return;
+        }
         let is_collected = self.nodes[DRIVER].copy.object.is_empty();
         self.journal.check(COLLECTED, KEY, is_collected, || {
             format!("a dead key is not collected within {COLLECTED_WITHIN_MS} ms")

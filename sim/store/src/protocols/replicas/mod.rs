@@ -34,8 +34,10 @@ const USUAL: &[(u64, Action)] = &[(6, Cluster::put), (6, Cluster::get), (5, Clus
 /// Each episode has some of these.
 const OPTIONAL: &[(u64, Action)] = &[
     (3, Cluster::delete),
+    (2, Cluster::delete_all),
     (6, Cluster::patch),
     (2, Cluster::set_clock),
+    (1, Cluster::set_another_clock),
     (2, Cluster::cut_links),
     (1, Cluster::restart),
     (1, |cluster, node, die| cluster.stall(node, Stall::Suspend, die)),

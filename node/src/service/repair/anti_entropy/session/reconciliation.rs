@@ -80,8 +80,8 @@ async fn offer(
         dropped.extend(drops_a_value(own, &keep, now_ms).then(|| (key.clone(), own.clone())));
         to_send.extend((!send.is_empty()).then(|| (key.clone(), Arc::new(send))));
     }
-    if to_send.len() > 4 && mutant("hand-off-sends-one-page") {
-        to_send.truncate(4);
+    if to_send.len() > 1 && mutant("hand-off-sends-one-key") {
+        to_send.truncate(1);
     }
     // This node removes its copy next.
     let sent = sessions.iter().map(|session| session.send(partition, to_send.clone(), Ack::Synced));

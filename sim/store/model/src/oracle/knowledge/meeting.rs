@@ -234,12 +234,15 @@ impl<'a> Replies<'a> {
         if !near.is_empty() && near.iter().all(is_unverified) {
             return None;
         }
+        // The procedure after a disaster waits for all replicas.
+        let ended_ns = evidence.disaster.as_ref().map(|span| span.end);
+        let recovered_ns = ended_ns.filter(|at_ns| *at_ns < self.op.start_ns).unwrap_or(0);
         let stays_lost = |loss: &&Loss| {
             let mut others = homes.iter().filter(|other| **other != loss.node);
             // One that has lost the write too is not missed, unless a replica has moved to it.
             let is_missed = |other: &NodeNo| {
                 (may_have_moved || losses.iter().all(|own| own.node != *other))
-                    && was_away(evidence, *other, loss.at_ns, end_ns)
+                    && was_away(evidence, *other, loss.at_ns.max(recovered_ns), end_ns)
             };
             loss.is_silent || others.any(is_missed)
         };
