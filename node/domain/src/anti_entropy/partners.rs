@@ -1,12 +1,13 @@
 //! With which replicas a copy is compared: all in its datacenter, and one of each other one.
 //!
 //! The first home replica of a datacenter that is not down is compared with others for all of it,
-//! so that what differs crosses a wide link once. An unverified copy is compared with other
-//! datacenters too, since all disks of its own may be lost. While N changes, each replica is
-//! compared with all that counted before.
+//! so that what differs crosses a wide link once. An unverified copy is compared with all
+//! replicas of other datacenters: all disks of its own may be lost, and the first one there too.
+//! While N changes, each replica is compared with all that counted before.
 
 use super::schedule::Place;
 use crate::ring::{DatacenterId, NodeIndex};
+use starling_runtime::mutant;
 
 /// A home replica of the partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +53,7 @@ impl OwnCopy {
             let is_needed = match place {
                 Place::Near | Place::First => true,
                 Place::Far if self.is_resizing => true,
+                Place::Far if self.is_unverified && !mutant("one-remote-replica-verifies") => true,
                 Place::Far | Place::Receiver => speaks_for_all && is_first(home, homes),
             };
             if is_needed {

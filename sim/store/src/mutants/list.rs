@@ -243,6 +243,7 @@ const ANTI_ENTROPY: &[Bug] = &[
     ("unverified-copy-is-read", "a copy that may lack acked writes counts in reads"),
     ("last-copy-is-not-sent", "an old copy keeps the keys that only it has to itself"),
     ("hand-off-sends-one-key", "a former holder hands off only the first key of a page"),
+    ("one-remote-replica-verifies", "an empty copy trusts a remote replica that is empty too"),
     ("absence-proves-a-delete", "a restored copy drops all that a verified one lacks"),
     ("watermarks-are-not-saved", "a restart forgets which tombstones were collected"),
     ("unverified-copy-spreads-old-values", "a copy that may be old sends its values to the others"),
