@@ -9,7 +9,7 @@ use starling::domain::policy::Policy;
 
 use super::super::name;
 use super::clocks::RequestTime;
-use super::cluster::{Cluster, KEY, Version};
+use super::cluster::{Cluster, KEY, Stall, Version};
 use super::promises::{Expiry, Renewal, Write};
 use crate::dice::Die;
 use crate::oracle::{Check, Invariant};
@@ -75,6 +75,10 @@ impl Cluster {
         self.write(node, None, Some(token), die);
         self.exchange();
         self.begin_round();
+        let other = die.index(self.nodes.len());
+        if self.nodes[other].stalled.is_none() && die.chance(40) {
+            self.stall(other, die.pick(&[Stall::Pause, Stall::Suspend]), die);
+        }
     }
 
     /// The last token, an older one, or none.

@@ -79,6 +79,10 @@ impl Cluster {
     /// Corrects all clocks, and sets that of `node` once they count as right again.
     pub(super) fn set_another_clock(&mut self, node: usize, die: &mut Die) {
         for other in 0..self.nodes.len() {
+            // Then others never hear of the correction.
+            if self.nodes[other].offset_ms != 0 && die.chance(50) {
+                self.cut_links(other, die);
+            }
             self.step_clock(other, 0);
         }
         self.run_for(FORGOTTEN_MS);
