@@ -235,7 +235,10 @@ impl Pacer {
         self.halve(1.0);
         // After a long break, such as a pause of this process, the connection may just be dead.
         let had_break = self.resume_at.is_some_and(|at| sent.at >= at + self.limits.pause_max);
-        let doublings = if had_break { 0 } else { self.failures.min(16) };
+        if had_break {
+            self.failures = 0;
+        }
+        let doublings = self.failures.min(16);
         let pause = self.limits.pause_min.saturating_mul(2u32.saturating_pow(doublings));
         self.resume_at = Some(now + pause.min(self.limits.pause_max));
         self.failures = self.failures.saturating_add(1);

@@ -184,10 +184,10 @@ fn pauses_double_up_to_a_limit_until_a_delivery() {
 }
 
 #[test]
-fn only_the_first_failure_after_a_long_break_is_retried_soon() {
+fn pauses_begin_anew_after_a_long_break() {
     let mut pacer = Pacer::new(Limits::default());
     let mut now = at(0);
-    for (break_ms, pause_ms) in [(0, 100), (0, 200), (4_999, 400), (5_000, 100), (0, 1_600)] {
+    for (break_ms, pause_ms) in [(0, 100), (0, 200), (4_999, 400), (5_000, 100), (0, 200)] {
         now += ms(break_ms);
         let sent = pacer.sent(now);
         pacer.failed(now, sent);
