@@ -76,17 +76,18 @@ impl Cluster {
         }
     }
 
-    /// Corrects all clocks, and sets that of `node` once they count as right again.
-    pub(super) fn set_another_clock(&mut self, node: usize, die: &mut Die) {
-        for other in 0..self.nodes.len() {
-            // Then others never hear of the correction.
-            if self.nodes[other].offset_ms != 0 && die.chance(50) {
-                self.cut_links(other, die);
-            }
-            self.step_clock(other, 0);
-        }
-        self.run_for(FORGOTTEN_MS);
+    /// The clock of `node` is wrong for a while, and then another one. The correction of the first
+    /// may go unheard.
+    pub(super) fn move_wrong_clock(&mut self, node: usize, die: &mut Die) {
         self.set_clock(node, die);
+        self.run_for(COUNTED_MS);
+        if die.chance(50) {
+            self.cut_links(node, die);
+        }
+        self.step_clock(node, 0);
+        self.run_for(FORGOTTEN_MS);
+        self.set_clock(die.index(self.nodes.len()), die);
+        self.run_for(COUNTED_MS);
     }
 
     pub(super) fn step_clock(&mut self, node: usize, offset_ms: i64) {

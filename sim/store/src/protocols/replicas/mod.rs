@@ -37,7 +37,7 @@ const OPTIONAL: &[(u64, Action)] = &[
     (2, Cluster::delete_all),
     (6, Cluster::patch),
     (2, Cluster::set_clock),
-    (1, Cluster::set_another_clock),
+    (1, Cluster::move_wrong_clock),
     (2, Cluster::cut_links),
     (1, Cluster::restart),
     (1, |cluster, node, die| cluster.stall(node, Stall::Suspend, die)),
