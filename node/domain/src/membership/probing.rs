@@ -268,7 +268,10 @@ impl Machine {
         out: &mut Effects,
     ) {
         self.postpone_placeholder(target, now);
-        self.receive_version(target, version, Source::Itself, now, out);
+        let is_down = || self.members.get(target).is_some_and(|entry| entry.health == Health::Down);
+        if !(mutant("hearsay-revives-no-member") && is_down()) {
+            self.receive_version(target, version, Source::Itself, now, out);
+        }
         if event::ARE_READ
             && origin == self.own_hash
             && self.members.get(target).is_some_and(|entry| {

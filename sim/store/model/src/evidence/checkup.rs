@@ -50,7 +50,7 @@ pub struct Batch {
 pub enum Work {
     Reads,
     Writes,
-    RegisterReads,
+    RegisterDeletes,
 }
 
 /// How the cluster has handled a batch.
@@ -157,7 +157,7 @@ impl fmt::Display for Batch {
         let work = match self.work {
             Work::Reads => "reads",
             Work::Writes => "writes",
-            Work::RegisterReads => "linearizable reads",
+            Work::RegisterDeletes => "linearizable deletes",
         };
         write!(f, "the {work} at {}", self.node)
     }

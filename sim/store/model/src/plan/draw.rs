@@ -113,7 +113,7 @@ const FEATURES: &[Feature] = features! {
      15 Setup     odd::piles,
      40 Setup     renewals::keep_alives,
      60 Setup     requests::reads_after,
-     15 Rough     limits::large_values,
+     60 Rough     limits::large_values,
      82 Incidents incidents::incidents,
     100 Incidents incidents::busy_change,
      14 Faults    fault::replaced_directory,
@@ -160,7 +160,7 @@ const FEATURES: &[Feature] = features! {
      50 Rough     races::replace_in_hand_over,
      10 Faults    fault::socket_errors,
      50 Setup     extras::strict_by_default,
-     60 Setup     extras::checkup,
+    100 Setup     extras::checkup,
 };
 
 /// The loads of seeds, with their weights. A seed with the load 0 has only incidents.

@@ -1,7 +1,7 @@
 //! The checkup: one short load before the faults, and the same load after healing.
 //!
-//! Each node in turn gets a batch of reads, of writes, and of linearizable reads. The requests of
-//! a batch begin at once, so the node routes them before it has timed any of them. The
+//! Each node in turn gets a batch of reads, of writes, and of deletes of absent registers. The
+//! requests of a batch begin at once, so the node routes them before it has timed any of them. The
 //! [oracle](crate::oracle) compares the readings.
 
 use std::collections::BTreeMap;
@@ -89,6 +89,11 @@ fn name(number: usize) -> String {
     format!("checkup{number}")
 }
 
+/// The `operation` of a batch, once for each key.
+fn for_each_key(operation: &str, bucket: &str) -> Vec<Value> {
+    (0..KEYS).map(|number| json!({operation: {"bucket": bucket, "key": name(number)}})).collect()
+}
+
 /// Runs the load once, from `machine`.
 async fn measure(cluster: &Arc<Cluster>, machine: MachineId) -> Readings {
     let cluster = Arc::clone(cluster);
@@ -129,11 +134,8 @@ struct Sent {
 
 impl Load<'_> {
     async fn run_at(&mut self, node: NodeNo) {
-        let reads = |bucket: &str| {
-            let get = |number| json!({"get": {"bucket": bucket, "key": name(number)}});
-            (0..KEYS).map(get).collect()
-        };
-        let found = self.send(Batch { node, work: Work::Reads }, reads(core::BUCKET)).await;
+        let reads = for_each_key("get", core::BUCKET);
+        let found = self.send(Batch { node, work: Work::Reads }, reads).await;
         let mut writes = Vec::new();
         for (number, read) in found.iter().enumerate() {
             let mut put = json!({"bucket": core::BUCKET, "key": name(number), "value": 0});
@@ -142,7 +144,9 @@ impl Load<'_> {
         }
         self.send(Batch { node, work: Work::Writes }, writes).await;
         if self.cluster.plan.registers.is_some() {
-            self.send(Batch { node, work: Work::RegisterReads }, reads(registers::BUCKET)).await;
+            // Unlike reads they go to a proposer, and they leave no value for other clients.
+            let deletes = for_each_key("delete", registers::BUCKET);
+            self.send(Batch { node, work: Work::RegisterDeletes }, deletes).await;
         }
     }
 
@@ -207,7 +211,7 @@ fn handlings(sent: &[Sent]) -> BTreeMap<Batch, Handling> {
             let work = match event.kind {
                 node::CopyServed::NAME => Work::Reads,
                 node::DotMinted::NAME => Work::Writes,
-                node::ReadWon::NAME | node::RoundWon::NAME => Work::RegisterReads,
+                node::ReadWon::NAME | node::RoundWon::NAME => Work::RegisterDeletes,
                 _ => continue,
             };
             let is_its_batch = |one: &&Sent| {

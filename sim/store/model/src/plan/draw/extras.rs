@@ -16,8 +16,9 @@ pub(super) fn crowd(plan: &mut ClusterPlan, rng: &mut Die) {
         .then(|| Crowd { watchers: rng.within(2, 8) as u32, writers: rng.pick(&[8, 32, 128]) });
 }
 
-pub(super) fn checkup(plan: &mut ClusterPlan, _: &mut Die) {
-    plan.checkup = true;
+/// After a ring change it compares little. Other plans must meet a new cluster with their faults.
+pub(super) fn checkup(plan: &mut ClusterPlan, rng: &mut Die) {
+    plan.checkup = rng.chance(if plan.changes.is_empty() { 85 } else { 30 });
 }
 
 pub(super) fn registers(plan: &mut ClusterPlan, rng: &mut Die) {
