@@ -241,7 +241,7 @@ const ANTI_ENTROPY: &[Bug] = &[
     ("one-exchange-verifies-a-copy", "a copy is verified after an exchange with one other replica"),
     ("unverified-leaf-counts", "an unverified replica confirms a read by its Merkle tree"),
     ("unverified-copy-is-read", "a copy that may lack acked writes counts in reads"),
-    ("last-copy-is-not-sent", "an old copy keeps the keys that only it has to itself"),
+    ("withheld-keys-count-as-equal", "an empty copy is verified before an old one sends its keys"),
     ("hand-off-sends-one-key", "a former holder hands off only the first key of a page"),
     ("one-remote-replica-verifies", "an empty copy trusts a remote replica that is empty too"),
     ("absence-proves-a-delete", "a restored copy drops all that a verified one lacks"),

@@ -237,6 +237,7 @@ impl Session {
                 event::ExchangeDone { partition, objects: summary.sent + summary.received }.note();
                 match summary.skipped {
                     0 => Outcome::Equal,
+                    _ if self.thorough && mutant("withheld-keys-count-as-equal") => Outcome::Equal,
                     _ if self.waits_for_withheld(partition) => {
                         self.shared.schedule().note_withheld(partition, self.with);
                         Outcome::Failed

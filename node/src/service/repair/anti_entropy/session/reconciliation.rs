@@ -129,9 +129,6 @@ impl Session {
         if was_written {
             return Err(SessionError::Written);
         }
-        if mutant("last-copy-is-not-sent") {
-            to_send.clear();
-        }
         self.send(partition, to_send, Ack::Merged).await
     }
 

@@ -49,7 +49,7 @@ pub(super) fn incidents(plan: &mut ClusterPlan, rng: &mut Die) {
             (2, several),
             (1, stutter),
             (3, maintenance),
-            (8, two_at_once),
+            (12, two_at_once),
         ];
         let before = plan.clone();
         rng.weighted(&kinds)(plan, rng, node, [at_ms, for_ms]);
@@ -185,7 +185,7 @@ fn two_at_once(plan: &mut ClusterPlan, rng: &mut Die, node: NodeNo, [at_ms, for_
     let left_ms = at_ms + silent_ms - second_ms + for_ms;
     let other = rng.pick(&others(plan, node));
     let seconds: [(u64, (Draw, NodeNo)); 3] =
-        [(2, (cut_links, node)), (1, (cut_links, other)), (2, (silence, other))];
+        [(3, (cut_links, node)), (1, (cut_links, other)), (2, (silence, other))];
     let (second, at) = rng.weighted(&seconds);
     second(plan, rng, at, [second_ms, left_ms]);
 }
