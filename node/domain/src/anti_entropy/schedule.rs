@@ -54,8 +54,8 @@
 //! other datacenter ──▶ first replica here ──▶ the others here
 //! ```
 //!
-//! No node waits for a replica that is down, or that gets nothing from elsewhere. No partition is
-//! compared with two other datacenters at once, or the same data could come twice.
+//! No node waits for a replica that is down, or that gets nothing from elsewhere. Until one
+//! remote replica has sent its data, no other one is asked, or the same data could come twice.
 //!
 //! A [receiver](Place::Receiver) in a new datacenter asks for what it lacks. So the replicas that
 //! have the data do not send it as well: it answers them once it is complete.
@@ -428,17 +428,28 @@ impl Schedule {
         }
         let running = self.comparisons.iter().filter(|(_, comparison)| comparison.running);
         let busy: BTreeSet<u16> = running.map(|((_, with), _)| *with).collect();
-        let is_open = |with: u16, comparison: &Comparison| {
+        let is_open = |partition: u32, with: u16, comparison: &Comparison| {
             let is_live = busy.contains(&with) || is_ready(NodeIndex(with));
             match comparison.place {
                 Place::Near => is_live && comparison.is_promising() && !comparison.is_withheld,
                 // It says itself when there is no sense in waiting.
                 Place::First => is_live && comparison.reason == Reason::Incomplete,
-                Place::Far | Place::Receiver => comparison.running,
+                Place::Far | Place::Receiver => comparison.running && !self.has_got_most(partition),
             }
         };
-        let open = self.comparisons.iter().filter(|((_, with), open)| is_open(*with, open));
+        let open = self.comparisons.iter().filter(|((at, with), open)| is_open(*at, *with, open));
         open.map(|((partition, _), _)| *partition).collect()
+    }
+
+    /// True if this unverified copy has the data of another datacenter. Further remote replicas
+    /// seldom have more, so they are asked at once.
+    fn has_got_most(&self, partition: u32) -> bool {
+        let is_source = |comparison: &Comparison| {
+            matches!(comparison.place, Place::First | Place::Far)
+                && comparison.reason != Reason::Incomplete
+        };
+        self.unverified.contains(&partition)
+            && self.comparisons_of(partition).any(|(_, comparison)| is_source(comparison))
     }
 
     /// True if the node `with` is to complete its copy of `partition` before it is compared with
