@@ -136,7 +136,7 @@ fn the_demo_finds_shrinks_and_reports_its_bug() {
     };
     let requests = |name| count(name, "operations");
     assert!(requests("demo.min.json") < requests("demo.json"), "{}", text(&output));
-    let faults = count("demo.min.json", "faults");
+    let faults = count("demo.min.json", "faults") + count("demo.min.json", "outages");
     assert!(faults > 0, "the bug needs no fault: {}", text(&output));
     let page = read("demo.html").unwrap();
     assert!(page.contains(r#""is_ok":false"#) && page.contains(r#""is_minimal":true"#));
