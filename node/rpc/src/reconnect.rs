@@ -93,6 +93,8 @@ pub(super) struct SignsOfLife {
     ping_sent: Option<Instant>,
     /// The same, but a pause of this process does not move it.
     clock_asked: LocalTime,
+    /// True if such a pause came since that ping.
+    was_paused: bool,
 }
 
 /// Keeps the peer connected until it is stopped.
@@ -288,6 +290,7 @@ impl Shared {
             next_ping: now,
             ping_sent: None,
             clock_asked: local_time(),
+            was_paused: false,
         };
         channel.signs_of_life = Some(signs_of_life);
         channel.notifier = Notifier::new(&info);
@@ -336,12 +339,17 @@ impl Shared {
         let Some(signs) = &mut channel.signs_of_life else { return };
         let Some(sent) = signs.ping_sent.take() else { return };
         signs.next_ping = (sent + self.options.ping_interval).max(now);
-        let sample = now.since(sent);
-        channel.rtt = Some(channel.rtt.map_or(sample, |rtt| (rtt * 7 + sample) / 8));
-        channel.round_trips.record(sample);
-        self.lag_us.store(channel.round_trips.lag().as_micros() as u64, Ordering::Relaxed);
-        let most = channel.steady_rtt.map_or(sample, |rtt| 2 * rtt + Duration::from_millis(1));
-        channel.steady_rtt = Some(sample.min(most));
+        // Across a pause or a suspend, a ping seems quicker than its link can be. All later ones
+        // would lag behind that.
+        let is_timed = !signs.was_paused && !local_time().has_parted_since(signs.clock_asked);
+        if is_timed || mutant("ping-is-timed-across-a-pause") {
+            let sample = now.since(sent);
+            channel.rtt = Some(channel.rtt.map_or(sample, |rtt| (rtt * 7 + sample) / 8));
+            channel.round_trips.record(sample);
+            self.lag_us.store(channel.round_trips.lag().as_micros() as u64, Ordering::Relaxed);
+            let most = channel.steady_rtt.map_or(sample, |rtt| 2 * rtt + Duration::from_millis(1));
+            channel.steady_rtt = Some(sample.min(most));
+        }
         if channel.state == PeerState::Silent {
             self.enter(channel, PeerState::Usable, now);
         }
@@ -400,6 +408,7 @@ impl Shared {
         if now.since(channel.next_tick) > ping_interval / 2 {
             // This process was paused, so the ping gets its whole time again.
             signs.ping_sent = signs.ping_sent.map(|_| now);
+            signs.was_paused = true;
         }
         let Some(sent) = signs.ping_sent else {
             if now < signs.next_ping {
@@ -410,6 +419,7 @@ impl Shared {
             channel.notifier.append_news(&self.local, frames);
             let max = self.options.payload_bytes_max;
             signs.clock_asked = local_time();
+            signs.was_paused = false;
             message::encode_request(PING, (0, 0), dead_after, &Ping, max, frames)?;
             self.has_frames.notify_one();
             return Ok(now + (silent_after - ping_interval));
@@ -477,6 +487,21 @@ mod tests {
             assert_eq!(state(), PeerState::Silent);
             shared.on_pong(second(12.6));
             assert_eq!(state(), PeerState::Usable);
+        })
+        .unwrap();
+    }
+
+    #[test]
+    fn a_ping_across_a_pause_is_not_timed() {
+        task::block_on(1, async {
+            let shared = connected();
+            shared.tick(second(10.0)).unwrap();
+            shared.on_pong(second(10.25));
+            for now in [11.0, 14.0] {
+                shared.tick(second(now)).unwrap();
+            }
+            shared.on_pong(second(14.001));
+            assert_eq!(lock(&shared.channel).round_trips.least(), Duration::from_millis(250));
         })
         .unwrap();
     }
