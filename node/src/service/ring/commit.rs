@@ -32,6 +32,8 @@ use crate::service::cluster::calls;
 const BALLOTS_MAX: u32 = 8;
 /// Longest pause between two ballots.
 const BALLOT_PAUSE_MS: u64 = 100;
+/// The same while rivals propose over slow links. It fits the recovery time of 10 s.
+const RIVAL_PAUSE_MAX_MS: u64 = 8_000;
 /// Time for voters to get the ring that this node has. Ballots that they miss do not count.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 /// Time between two looks whether all replicas have moved.
@@ -322,6 +324,8 @@ impl RingKeeper {
         let began = time::now();
         let mut ballots = 0;
         while ballots < BALLOTS_MAX {
+            let ballot_began = time::now();
+            let mut longest_ms = BALLOT_PAUSE_MS;
             let mut turn = Turn::Ask(proposal.begin(dice.next_u64()));
             while let Turn::Ask(question) = turn {
                 let answers = self.ask(&view, proposal.voters(), question).await;
@@ -346,10 +350,18 @@ impl RingKeeper {
                     continue;
                 }
                 Turn::VoterIsBehind if time::now().since(began) < CATCH_UP_MAX => {}
-                Turn::VoterIsBehind | Turn::Failed | Turn::Ask(_) => ballots += 1,
+                Turn::VoterIsBehind | Turn::Ask(_) => ballots += 1,
+                Turn::Failed => {
+                    ballots += 1;
+                    // On slow links a ballot wins only if each rival pauses for longer than it
+                    // takes. Each further failure suggests more rivals.
+                    let took_ms = time::now().since(ballot_began).as_millis() as u64;
+                    let room_ms = took_ms.saturating_mul(1 << ballots);
+                    longest_ms = room_ms.clamp(BALLOT_PAUSE_MS, RIVAL_PAUSE_MAX_MS);
+                }
             }
             // Two proposers that go on at once could stop each other for ever.
-            let pause = Duration::from_millis(dice.random_range(1..=BALLOT_PAUSE_MS));
+            let pause = Duration::from_millis(dice.random_range(1..=longest_ms));
             time::sleep(pause).await;
         }
         let missing = proposal.missing().iter().map(|node| view.name(*node).to_owned()).collect();
