@@ -36,6 +36,9 @@ const SINGLE_WRITES: usize = 3;
 /// A write turns to a fallback after 300 ms, so hints come this long after the load at the latest.
 const AFTERMATH: Duration = Duration::from_millis(400);
 
+/// A write of a register crosses the WAN up to six times, and needs such a timeout.
+const WAN_REGISTERS_MS: u64 = 2_000;
+
 /// A node that was slow is avoided for a minute at the most.
 const AVOIDED_NS: u64 = 60_000_000_000;
 
@@ -143,7 +146,10 @@ impl Load<'_> {
             writes.push(json!({"put": put}));
         }
         self.send(Batch { node, work: Work::Writes }, writes).await;
-        if self.cluster.plan.registers.is_some() {
+        let plan = &self.cluster.plan;
+        let has_time = plan.links.across_datacenters.is_none()
+            || budget::request_max_ms(plan) >= WAN_REGISTERS_MS;
+        if plan.registers.is_some() && has_time {
             // Unlike reads they go to a proposer, and they leave no value for other clients.
             let deletes = for_each_key("delete", registers::BUCKET);
             self.send(Batch { node, work: Work::RegisterDeletes }, deletes).await;

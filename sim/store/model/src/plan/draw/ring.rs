@@ -167,7 +167,9 @@ pub(super) fn lost_majority(plan: &mut ClusterPlan, rng: &mut Die) {
 pub(super) fn adjustment(plan: &mut ClusterPlan, rng: &mut Die) {
     let (change, owners) = begin(plan, rng, 500, FAULTS_MS * 3 / 4);
     let (node, vnodes) = (rng.pick(&owners), plan.settings.vnodes);
-    let weight = Adjustment::Weight(rng.pick(&[1, vnodes / 2, 2 * vnodes, 4 * vnodes]));
+    // A config allows no other weights.
+    let weight = rng.pick(&[1, vnodes / 2, 2 * vnodes, 4 * vnodes]).clamp(1, 4_096);
+    let weight = Adjustment::Weight(weight);
     let zone = Adjustment::Zone(1 + (plan.nodes[node.index()].zone + rng.index(3) as u32) % 4);
     let option = ChangeOption { at_ms: change.at_ms, node, what: rng.pick(&[weight, zone]) };
     plan.change_options.push(option);
