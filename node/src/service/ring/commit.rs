@@ -32,7 +32,7 @@ use crate::service::cluster::calls;
 const BALLOTS_MAX: u32 = 8;
 /// Longest pause between two ballots.
 const BALLOT_PAUSE_MS: u64 = 100;
-/// The same while rivals propose over slow links. It fits the recovery time of 10 s.
+/// The same while rivals propose over slow links. Several such pauses may follow each other.
 const RIVAL_PAUSE_MAX_MS: u64 = 8_000;
 /// Time for voters to get the ring that this node has. Ballots that they miss do not count.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
