@@ -1,7 +1,8 @@
 //! The file `last-batch`: the number of a batch that the log must reach.
 //!
 //! A log that has lost its end looks like a shorter log, so the evidence must be in another file.
-//! That file is overwritten after each batch is durable, and before the batch is acked.
+//! That file is overwritten after each batch is durable, and before the batch is acked. A start
+//! also notes the batches that it replays: they count as stored from then on, acked or not.
 //!
 //! ```text
 //! the folder's id (8) ─ the batch's number (8)
@@ -71,6 +72,15 @@ impl LastBatch {
         if let Err(error) = self.write(guard).await {
             tracing::debug!(%error, "cannot note the last batch");
         }
+    }
+
+    /// Notes that a start has replayed `batch`, and made it durable.
+    pub(super) async fn note_replayed(&mut self, batch: u64) -> io::Result<()> {
+        if batch <= self.batch || mutant("replayed-batch-is-not-noted") {
+            return Ok(());
+        }
+        self.batch = batch;
+        self.file.write_all_at_and_sync(0, encode(self.folder_id, batch)).await
     }
 
     /// Makes the last note durable.

@@ -154,15 +154,22 @@ pub(super) async fn open<D: Device + Clone>(
     }
 
     let mut replaying = Replaying::new(&known, options.memtable_bytes);
-    let mut apply = |batch, record| replaying.apply(batch, record);
+    let mut last_replayed = 0;
+    let mut apply = |batch, record| {
+        last_replayed = batch;
+        replaying.apply(batch, record);
+    };
     let from = (known.log_start, known.flushed_through);
     let replayed = replay(dir, id, &files.segments, from, &mut apply).await?;
     let acked_through = last_batch::check(dir, id, past, found.state.as_ref(), &replayed).await?;
     // The new segment makes its name durable, and then the manifest says that it exists.
     let last_batch = LastBatch::open(dir, id, acked_through).await;
-    let last_batch = last_batch.map_err(OpenError::disk("write", &dir.join(last_batch::FILE)))?;
+    let last_batch_path = dir.join(last_batch::FILE);
+    let mut last_batch = last_batch.map_err(OpenError::disk("write", &last_batch_path))?;
     changes.push(Change::HasLastBatch);
     let (log, segments, void) = continue_log(device.clone(), &place, &options, replayed).await?;
+    let noted = last_batch.note_replayed(last_replayed).await;
+    noted.map_err(OpenError::disk("write", &last_batch_path))?;
     let manifest = write_manifest(device, &place, found, files, &changes).await?;
     for path in void.iter().chain(&unlisted(dir, files, manifest.state())) {
         remove(path).await;

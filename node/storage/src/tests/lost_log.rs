@@ -109,6 +109,26 @@ fn each_loss_is_refused_until_it_is_accepted_and_the_rest_is_kept() {
 }
 
 #[test]
+fn a_batch_that_was_replayed_and_never_acked_is_missed_too() {
+    run(async {
+        let mut files = killed().await;
+        set_back(files.get_mut("last-batch").unwrap());
+        let dir = folder(&files).await;
+        let engine = open(dir.path(), plain()).await;
+        assert_eq!(contents(&engine).await.len(), 6);
+
+        // The last batch was carried over into the newest segment, which is lost now.
+        let mut files = image(dir.path()).await;
+        let last_batch = fs::read(dir.path().join("last-batch")).await.unwrap();
+        files.insert("last-batch".to_owned(), last_batch);
+        files.remove("log-0000000003.log").unwrap();
+        cut_newest(&mut files, 2, 0);
+        let dir = folder(&files).await;
+        damage(Engine::open(dir.path(), CLUSTER, plain()).await);
+    });
+}
+
+#[test]
 fn whichever_files_are_lost_a_start_has_all_keys_or_is_refused() {
     run(async {
         let whole = killed().await;

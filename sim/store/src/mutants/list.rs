@@ -69,6 +69,7 @@ const STORAGE: &[Bug] = &[
     ("lost-end-of-log-is-not-noticed", "a node starts on a log that lacks its last acked batches"),
     ("sole-copy-hides-its-loss", "with N=1, the keys of a lost block count as never written"),
     ("lost-last-batch-is-not-noticed", "a node starts without the evidence of where its log ends"),
+    ("replayed-batch-is-not-noted", "a write that was replayed but never acked is lost unnoticed"),
 ];
 
 const REPLICATION: &[Bug] = &[
