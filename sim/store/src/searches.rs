@@ -25,6 +25,14 @@ pub(crate) const ALL: &[Search<AnyPlan>] = &[
         draw: |seed| AnyPlan::Cluster(ClusterPlan::draw_small(seed)),
     },
     Search {
+        name: "compound",
+        headline: HEADLINES[0].0,
+        in_sweep: 100,
+        in_explore: 0,
+        per_main_seed: 1,
+        draw: |seed| AnyPlan::Cluster(ClusterPlan::draw_compound(seed)),
+    },
+    Search {
         name: "disaster",
         headline: HEADLINES[0].0,
         in_sweep: 28,

@@ -12,6 +12,7 @@
 //! ```
 
 mod commands;
+mod compound;
 mod disasters;
 mod requests;
 mod states;
@@ -21,13 +22,12 @@ use starling_harness::internal::Aim;
 use self::commands::COMMANDS;
 use self::requests::REQUESTS;
 use self::states::STATES;
-use super::cluster::{self, OWNER};
 use super::fault::of_kind;
-use super::{incidents, triggers};
+use super::{cluster, incidents, triggers};
 use crate::dice::{Dice, Die};
 use crate::machine::NodeNo;
 use crate::plan::contract::Contract;
-use crate::plan::{At, ClusterPlan, Length, Level, NodePlan, StoreFault};
+use crate::plan::{At, ClusterPlan, Length, Level, StoreFault};
 
 /// A row of a table: its name, and what it adds to a plan.
 type Row = (&'static str, fn(&mut Case));
@@ -112,24 +112,26 @@ impl Case {
             until_ms + die.magnitude(1, 1_500),
             recovered_ms,
         ];
-        let command_ms = die.pick(&[
-            moments[0],
-            from_ms - Self::lead_ms(seed),
-            from_ms + 500,
-            from_ms + 500,
-            noticed_ms,
-            until_ms - Self::lead_ms(seed),
-        ]);
         plan.length = Length { faults_ms: recovered_ms + 1_500, total_ms: recovered_ms + 1_500 };
         let nodes = plan.node_numbers();
         let proxy = nodes.iter().copied().find(|node| plan.nodes[node.index()].proxy);
         let node = proxy.filter(|_| die.chance(40)).unwrap_or_else(|| die.pick(&nodes));
-        Self { plan, die, node, from_ms, until_ms, moments, command_ms }
+        let mut case = Self { plan, die, node, from_ms, until_ms, moments, command_ms: 0 };
+        case.command_ms = case.draw_command_ms();
+        case
     }
 
-    /// How long before a change of the state a command begins, so that it is under way then.
-    fn lead_ms(seed: u64) -> u64 {
-        Dice::new(seed).stream("lead", 0, 0).magnitude(1, 1_000)
+    /// A time for a command: before the state, in it, or so that it is under way as the state
+    /// begins or ends.
+    fn draw_command_ms(&mut self) -> u64 {
+        let lead_ms = self.die.magnitude(1, 1_000);
+        self.die.weighted(&[
+            (1, self.moments[0]),
+            (1, self.from_ms - lead_ms),
+            (2, self.from_ms + 500),
+            (1, self.moments[2]),
+            (1, self.until_ms - lead_ms),
+        ])
     }
 
     /// Adds a row of a table, unless the plan would be refused then.
@@ -260,13 +262,20 @@ impl Case {
 /// A few nodes on clean links, with any settings.
 fn small_cluster(seed: u64, die: &mut Die) -> ClusterPlan {
     let mut plan = cluster::empty(seed, true);
-    let counts = die.weighted(&[(10, &[3][..]), (5, &[4]), (1, &[2]), (3, &[2, 2]), (1, &[3, 3])]);
+    let counts = die.weighted(&[
+        (10, &[3][..]),
+        (4, &[4]),
+        (2, &[5]),
+        (1, &[2]),
+        (3, &[2, 2]),
+        (1, &[3, 3]),
+    ]);
     plan.nodes = cluster::owners(die, counts);
     if counts.len() > 1 {
         cluster::wan(&mut plan, die);
     }
-    if plan.nodes.len() < 4 && die.chance(40) {
-        plan.add_node(NodePlan { proxy: true, ..OWNER });
+    if plan.nodes.len() < 5 && die.chance(40) {
+        cluster::proxy(&mut plan, die);
     }
     cluster::settings(&mut plan, die);
     let settings = &mut plan.settings;

@@ -1,10 +1,12 @@
 //! The states of a small cluster.
 
+use starling_harness::Fault;
 use starling_harness::plan::draw::signed;
 
-use super::super::SMALLEST;
+use super::super::{SMALLEST, addresses};
 use super::{Case, Row, commands};
 use crate::machine::NodeNo;
+use crate::plan::fault::{MIDDLEBOXES, SHORT_IO};
 use crate::plan::{At, StoreFault};
 
 pub(super) const STATES: &[Row] = &[
@@ -16,6 +18,10 @@ pub(super) const STATES: &[Row] = &[
         case.fault(StoreFault::Isolate { node: case.node, clients: false })
     }),
     ("a link is cut", cut_link),
+    ("a node returns behind a cut link", behind_cut_link),
+    ("connections break", broken_connections),
+    ("sockets fail", failing_sockets),
+    ("a node restarts without DNS", without_dns),
     ("the cluster is split", |case| case.fault_of_kind("partition")),
     ("a node is mute or deaf", one_way),
     ("a node is behind slow links", slow_links),
@@ -54,6 +60,35 @@ fn suspended(case: &mut Case) {
 fn cut_link(case: &mut Case) {
     let to = case.die.sample(&case.others(), 1);
     case.fault(StoreFault::OneWay { from: vec![case.node], to });
+}
+
+/// It is away for the first half of the state.
+fn behind_cut_link(case: &mut Case) {
+    let (one, other) = (vec![case.node], case.die.sample(&case.others(), 1));
+    case.fault(StoreFault::OneWay { from: one.clone(), to: other.clone() });
+    case.fault(StoreFault::OneWay { from: other, to: one });
+    let node = case.node;
+    let what = case.die.pick(&[StoreFault::Crash { node }, StoreFault::Pause { node }]);
+    case.plan.add_fault(At::Ms(case.from_ms), (case.until_ms - case.from_ms) / 2, what);
+}
+
+fn broken_connections(case: &mut Case) {
+    let kind = case.die.pick(&MIDDLEBOXES).name();
+    case.fault_of_kind(kind);
+}
+
+/// Reads and writes are short too, so that calls also fail in the middle of a message.
+fn failing_sockets(case: &mut Case) {
+    case.fault_of_kind(Fault::SocketErrors.name());
+    case.fault_of_kind(SHORT_IO);
+}
+
+fn without_dns(case: &mut Case) {
+    addresses::names(&mut case.plan, &mut case.die);
+    let kind = case.die.pick(&[Fault::SlowDns, Fault::DnsDown]).name();
+    case.fault_of_kind(kind);
+    let down_ms = case.die.magnitude(10, case.until_ms - case.from_ms);
+    case.plan.add_fault(At::Ms(case.from_ms), down_ms, StoreFault::Crash { node: case.node });
 }
 
 fn one_way(case: &mut Case) {
