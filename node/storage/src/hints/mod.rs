@@ -33,6 +33,7 @@ use starling_domain::event;
 use starling_domain::key::{Key, murmur3};
 use starling_domain::knob;
 use starling_domain::object::Object;
+use starling_runtime::mutant;
 use starling_runtime::sync::lock;
 
 /// Hints that are copied or removed at most while the lock is held once.
@@ -156,7 +157,11 @@ impl HintStore {
         for actor in merged.prune(self.options.pruning) {
             event::VectorPruned { key: key.token(), actor: event::Hash(actor.word()) }.note();
         }
-        let since_ms = held.since_ms.max(now_ms);
+        let since_ms = if mutant("grown-hint-keeps-its-age") {
+            held.since_ms
+        } else {
+            held.since_ms.max(now_ms)
+        };
         Some(Update { hints, hint_bytes_max, owner, key, object: Arc::new(merged), since_ms })
     }
 
@@ -172,6 +177,9 @@ impl HintStore {
             let Some(update) = self.update(owner, key, object, now_ms) else {
                 if pending.is_closing() {
                     return Err(WriteError::Closed);
+                }
+                if mutant("repeated-hint-waits-for-no-sync") {
+                    return Ok(0);
                 }
                 return Ok(pending.awaited_through());
             };
@@ -263,7 +271,8 @@ impl HintStore {
         let some = self.lock().walk(after, knob::STEP_ENTRIES.or(HINT_STEP));
         let oldest = some.iter().map(|(_, batch)| *batch).min().unwrap_or(u64::MAX);
         let newest = some.iter().map(|(_, batch)| *batch).max().unwrap_or(0);
-        let more = some.len() == knob::STEP_ENTRIES.or(HINT_STEP);
+        let more = some.len() == knob::STEP_ENTRIES.or(HINT_STEP)
+            && !mutant("log-is-kept-for-the-first-hints");
         ((oldest, newest), some.into_iter().next_back().map(|(last, _)| last).filter(|_| more))
     }
 

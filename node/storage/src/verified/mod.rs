@@ -24,6 +24,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use starling_domain::event;
+use starling_runtime::mutant;
 use starling_runtime::sync::lock;
 use tokio::sync::{Notify, oneshot};
 
@@ -163,7 +164,7 @@ impl Verification {
     ) -> Option<oneshot::Receiver<()>> {
         let (done, receiver) = oneshot::channel();
         let mut changes = self.lock();
-        if self.damages() != damages {
+        if self.damages() != damages && !mutant("new-damage-stops-no-verification") {
             return None;
         }
         if !self.commits.is_closing() {
@@ -229,7 +230,10 @@ impl Verification {
                 unverified.add(range);
             }
         }
-        changes.salvaging.iter().for_each(|range| unverified.add(*range));
+        for range in changes.salvaging.iter().filter(|_| !mutant("salvaged-range-counts-meanwhile"))
+        {
+            unverified.add(*range);
+        }
         self.tree.change_unverified(|_before| unverified);
     }
 

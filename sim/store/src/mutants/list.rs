@@ -70,6 +70,8 @@ const STORAGE: &[Bug] = &[
     ("sole-copy-hides-its-loss", "with N=1, the keys of a lost block count as never written"),
     ("lost-last-batch-is-not-noticed", "a node starts without the evidence of where its log ends"),
     ("replayed-batch-is-not-noted", "a write that was replayed but never acked is lost unnoticed"),
+    ("new-damage-stops-no-verification", "damage during an exchange counts as repaired"),
+    ("salvaged-range-counts-meanwhile", "a write of the manifest verifies a range under salvage"),
 ];
 
 const REPLICATION: &[Bug] = &[
@@ -122,6 +124,9 @@ const REPLICATION: &[Bug] = &[
     ("reads-ignore-after", "a read with `after` answers with less than its client has seen"),
     ("writes-wake-no-watchers", "a write does not wake the requests that wait for it"),
     ("copy-is-same-unseen", "a replica says \"the same as yours\" without comparing"),
+    ("polled-replica-has-no-news", "a wait misses a write if its replica is too busy to watch"),
+    ("wait-asks-down-replicas", "a wait begins at a replica that is known to be down"),
+    ("fallback-acks-as-a-home-too", "a node acks a hint and a copy of one write, and both count"),
 ];
 
 const CAUSALITY: &[Bug] = &[
@@ -170,6 +175,8 @@ const LISTINGS: &[Bug] = &[
     ("expired-keys-are-counted", "the count of a bucket includes expired keys"),
     ("censuses-take-four-round-trips", "a count of buckets asks for few partitions at once"),
     ("census-misses-a-slice", "a replica skips a part of a partition that has keys of the bucket"),
+    ("listing-waits-for-a-slow-replica", "a listing asks no other replica while one hangs"),
+    ("listing-asks-for-no-clock", "a listing judges TTLs before it has heard any clock"),
 ];
 
 const EXPIRY: &[Bug] = &[
@@ -224,6 +231,9 @@ const HINTS: &[Bug] = &[
     ("failed-hint-stays-in-flight", "the bytes of a hint that has failed still count as in flight"),
     ("standing-queue-passes-for-quick", "over minutes, ever more hints queue at a slow owner"),
     ("backlog-is-not-spread", "an owner that is back gets all its hints at once"),
+    ("repeated-hint-waits-for-no-sync", "a hint that comes twice is acked before its sync"),
+    ("log-is-kept-for-the-first-hints", "only the first page of hints keeps the log"),
+    ("grown-hint-keeps-its-age", "a new write is as old as the hint that it joins"),
 ];
 
 const ANTI_ENTROPY: &[Bug] = &[
@@ -269,6 +279,7 @@ const ANTI_ENTROPY: &[Bug] = &[
         "cut-key-list-ends-its-leaf",
         "an exchange skips the keys of a leaf that did not fit one message",
     ),
+    ("damaged-range-keeps-its-tree", "a tree still has the keys of a lost block"),
 ];
 
 const TOMBSTONES: &[Bug] = &[
@@ -295,6 +306,7 @@ const TOMBSTONES: &[Bug] = &[
     ("old-reads-repair", "a read repairs though its process was paused since"),
     ("long-ttls-hold-up-the-collection", "keys that expire later leave no room for deleted ones"),
     ("tombstones-are-never-collected", "tombstones are never collected"),
+    ("scan-finds-no-tombstones", "tombstones from before a restart are never collected"),
 ];
 
 const MEMBERSHIP: &[Bug] = &[
@@ -636,6 +648,10 @@ const REGISTERS: &[Bug] = &[
     ("register-counts-one-datacenter", "a register needs a majority of the local replicas alone"),
     ("register-counts-only-the-new-majority", "while N changes, the old majority is not needed"),
     ("all-nodes-propose", "commands are not sent to one proposer"),
+    ("export-omits-the-floor", "an export forgets the ETags of collected registers"),
+    ("helper-may-restart-meanwhile", "a recovery counts a helper that lost its votes meanwhile"),
+    ("recovery-forgets-the-floor", "a recovered voter lacks the floor of its helpers"),
+    ("failed-copy-helps-a-recovery", "a recovery counts a helper whose exchange failed"),
 ];
 
 /// Those that only runs under steady load can find.

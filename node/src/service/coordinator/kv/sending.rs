@@ -134,7 +134,9 @@ impl Future for OneCopy {
         if let Some((node, reply)) = &mut this.asked {
             let (node, acked) = (*node, ready!(Pin::new(reply).poll(cx)));
             this.asked = None;
-            if acked.is_ok() && !this.copies.keeps_hint(node) {
+            if acked.is_ok()
+                && (!this.copies.keeps_hint(node) || mutant("fallback-acks-as-a-home-too"))
+            {
                 return Poll::Ready((this.slot, CopyOutcome::Home(node)));
             }
             // This repeats the request, and sees what is wrong.

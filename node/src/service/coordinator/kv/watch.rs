@@ -10,6 +10,7 @@
 //!
 //! One replica is watched. While it is cut off from the others, it hears of no new writes.
 
+use crate::runtime::mutant;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -65,7 +66,7 @@ impl Coordinator {
         loop {
             let view = self.cluster.view();
             let mut homes = view.homes_here(key).to_vec();
-            homes.retain(|home| view.is_live(home.node));
+            homes.retain(|home| view.is_live(home.node) || mutant("wait-asks-down-replicas"));
             homes.sort_by_key(|home| Some(home.node) != view.me());
             let mut was_watched = false;
             for Home { replica, node } in homes {
@@ -147,6 +148,7 @@ async fn look_for_news(
     let fetch = Fetch { replica: watch.replica, key: watch.key.clone(), known: None };
     if let Fetched::Object(object) = peer.call(head, &fetch).await?
         && !watch.seen.covers(object.context())
+        && !mutant("polled-replica-has-no-news")
     {
         return Ok(Some(object));
     }

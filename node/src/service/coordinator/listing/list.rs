@@ -20,7 +20,7 @@ use crate::domain::refusal::Refusal;
 use crate::domain::ring::{Home, NodeIndex, ReplicaId};
 use crate::rpc::local_time;
 use crate::rpc::message::{List, ListBucket, RequestHead};
-use crate::runtime::time;
+use crate::runtime::{mutant, time};
 use crate::service::cluster::bulk::PeerRequest;
 use crate::service::coordinator::kv::read::Source;
 use crate::service::coordinator::{Coordinator, Counted};
@@ -151,6 +151,7 @@ impl Coordinator {
                 };
                 // Asked last: the floor covers what was collected before the page was read.
                 let Some(floor) = self.floor_of(head, from).await else { return (node, None) };
+                let floor = if mutant("export-omits-the-floor") { 0 } else { floor };
                 let objects = found.entries.iter().map(|(_, object)| object);
                 let floors = objects.filter(|object| object.is_register()).map(|one| one.floor());
                 etag_floor.fetch_max(floors.fold(floor, u64::max), Ordering::Relaxed);
@@ -171,7 +172,9 @@ impl Coordinator {
     /// Gets the clocks that say which `entries` have expired. They are all of one partition.
     async fn learn_time_of_page(&self, head: RequestHead, entries: &[(Key, ReadAnswer)]) {
         let expires = |answer: &ReadAnswer| answer.object.as_ref().is_some_and(|one| one.expires());
-        if let Some((key, _)) = entries.iter().find(|(_, answer)| expires(answer)) {
+        if let Some((key, _)) = entries.iter().find(|(_, answer)| expires(answer))
+            && !mutant("listing-asks-for-no-clock")
+        {
             self.cluster.learn_time(key, head.deadline).await;
         }
     }
@@ -263,7 +266,7 @@ impl Coordinator {
                 },
                 () = time::sleep_until(ask_more_at), if !sources.is_empty() => {
                     ask_more_at = time::now() + self.timeouts.slow_read;
-                    if let Some(at) = sources.iter().rposition(|source| tally.lacks(source.slot)) {
+                    if let Some(at) = sources.iter().rposition(|source| tally.lacks(source.slot)) && !mutant("listing-waits-for-a-slow-replica") {
                         let source = sources.remove(at);
                         tally.ask(source.slot);
                         waiting.push(page_of(source));

@@ -25,7 +25,7 @@ use crate::domain::recovery::Duty;
 use crate::domain::register::tally::{is_recovered, majorities};
 use crate::domain::ring::{NodeIndex, PartitionId, ReplicaId, RingNumber};
 use crate::rpc::message::register::{GetStanding, Standings};
-use crate::runtime::time;
+use crate::runtime::{mutant, time};
 use crate::service::base::worker::{Progress, Status, Tasks, Worker};
 use crate::service::cluster::View;
 use crate::service::cluster::calls;
@@ -134,7 +134,9 @@ impl Recovery {
             let slot: Slots = slot_of(help.replica).into_iter().collect();
             *copied = copied.or(slot);
             *voters = if help.is_voter { voters.or(slot) } else { *voters };
-            floor = help.floor.max(floor);
+            if !mutant("recovery-forgets-the-floor") {
+                floor = help.floor.max(floor);
+            }
         }
         due.retain(|partition| {
             let (copied, voters) = found.get(partition).copied().unwrap_or_default();
@@ -174,8 +176,8 @@ impl Recovery {
             for (&(partition, replica), both) in batch.iter().zip(before.replicas.iter().zip(after))
             {
                 if let (Some(before), Some(after)) = both
-                    && before.since == after.since
-                    && copied.contains(&partition)
+                    && (before.since == after.since || mutant("helper-may-restart-meanwhile"))
+                    && (copied.contains(&partition) || mutant("failed-copy-helps-a-recovery"))
                 {
                     let is_voter = before.is_voter && after.is_voter;
                     helps.push(Help { partition, replica, is_voter, floor });

@@ -13,6 +13,7 @@
 //! the data. Only damage of a table changes data without a write. Its [count](Engine::damages) is
 //! watched, and the trees of unverified ranges are built again.
 
+use crate::runtime::mutant;
 use std::ops::Bound;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard};
@@ -106,7 +107,9 @@ impl Partitions {
             let is_damaged = || {
                 unverified_ranges.iter().any(|range| range.overlaps(&TokenRange { first, last }))
             };
-            if held.holding.role == Role::Free || held.has_tree() && is_damaged() {
+            if held.holding.role == Role::Free
+                || held.has_tree() && is_damaged() && !mutant("damaged-range-keeps-its-tree")
+            {
                 held.tree.discard();
             }
         }
@@ -189,7 +192,9 @@ impl Partitions {
         let size = |(key, object): &(Key, Arc<Object>)| key.size_bytes() + object.size_bytes();
         let bytes = entries.iter().map(size).sum();
         for (key, object) in entries.iter().filter(|_| is_driver) {
-            if let Some(at_ms) = object.collectable_at_ms() {
+            if let Some(at_ms) = object.collectable_at_ms()
+                && !mutant("scan-finds-no-tombstones")
+            {
                 self.candidates().put_back(partition, key.clone(), at_ms);
             }
         }
