@@ -50,6 +50,12 @@ pub trait Subject: Sync {
         std::num::NonZeroU64::MIN
     }
 
+    /// How many mutants `mutants` may switch on in one run, when it looks for more than that.
+    #[doc(hidden)]
+    fn mutants_per_run(&self) -> std::num::NonZeroUsize {
+        std::num::NonZeroUsize::MIN
+    }
+
     /// Reads a plan file and checks that it can run.
     ///
     /// # Errors

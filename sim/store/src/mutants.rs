@@ -8,8 +8,13 @@
 
 mod list;
 
+use std::num::NonZeroUsize;
+
 use starling_harness::mutants::Mutant;
 use starling_harness::plan::{Plan, PlanError};
+
+/// So many may share a run. Most runs pass, which makes the table several times cheaper.
+pub(crate) const PER_RUN: NonZeroUsize = NonZeroUsize::new(25).unwrap();
 
 /// All mutants, in the order of the table.
 pub fn all() -> impl Iterator<Item = Mutant> {

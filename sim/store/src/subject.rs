@@ -82,6 +82,10 @@ impl Subject for Store {
         searches::main_seeds_per_turn(search)
     }
 
+    fn mutants_per_run(&self) -> std::num::NonZeroUsize {
+        mutants::PER_RUN
+    }
+
     fn read(&self, text: &str) -> Result<AnyPlan, PlanError> {
         let plan = AnyPlan::from_json(text)?;
         mutants::check(&plan)?;

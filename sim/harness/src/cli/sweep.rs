@@ -24,7 +24,7 @@ use crate::summary::findings::{FailedRun, span};
 use crate::sweep::{self, Options, Progress};
 
 /// The number of seeds, unless a flag or a variable says another.
-const SEEDS_BY_DEFAULT: u64 = 200;
+pub(super) const SEEDS_BY_DEFAULT: u64 = 200;
 
 /// The most seeds of a sweep on which floors are measured. Each may cost a second run.
 const FLOOR_SEEDS_MAX: usize = 1_000;

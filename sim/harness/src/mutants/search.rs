@@ -3,6 +3,9 @@
 //! A few plans are taken at a time. Each first runs without a mutant, and notes which mutants it
 //! comes to. With any other mutant the run would be the same, so it is left out.
 //!
+//! Where a system allows it, many mutants share a run. If that fails, they are tried in smaller
+//! pools, and at last alone.
+//!
 //! A mutant also changes the schedule, so its run may meet another bug. A failure counts at once if
 //! it comes again with two more schedules. Otherwise the plan must pass without the mutant on many.
 
@@ -13,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use super::{Hunt, Run};
+use crate::dice::Dice;
 use crate::output::Status;
 use crate::plan::Plan as _;
 use crate::report::recording::recorded;
@@ -25,10 +29,20 @@ use crate::sweep::{self, Options, Progress};
 /// fewer, processors are often idle.
 const AT_A_TIME: usize = 16;
 
+/// The mutants of a run that fails are tried again in so many parts.
+const POOL_PARTS: usize = 5;
+
 /// The schedules on which a plan must pass, if it fails with its mutant only now and then.
 const CONTROLS: u64 = 32;
 
 /// A plan that is tried with each mutant.
+pub(crate) struct Candidate<P> {
+    pub(crate) source: Source<P>,
+    /// True if a default sweep from the same first seed has this run.
+    pub(crate) is_in_sweep: bool,
+}
+
+/// Where a plan comes from.
 pub(crate) enum Source<P> {
     Seed(u64),
     /// A seed of another search than the main one.
@@ -61,7 +75,7 @@ struct Case {
 pub(crate) struct Search<'a, S: Subject> {
     pub(crate) runner: Runner<'a, S>,
     pub(crate) hunts: RefCell<Vec<Hunt>>,
-    pub(crate) sources: Vec<Source<S::Plan>>,
+    pub(crate) candidates: Vec<Candidate<S::Plan>>,
     pub(crate) options: Options,
     pub(crate) status: RefCell<Status>,
     /// Where the plans of failures are saved.
@@ -76,18 +90,18 @@ impl<S: Subject> Search<'_, S> {
         let started = Instant::now();
         let mut failing = Vec::new();
         let mut first = 0;
-        while first < self.sources.len() && self.open().next().is_some() {
+        while first < self.candidates.len() && self.open().next().is_some() {
             let left = self.options.time_budget.map(|all| all.saturating_sub(started.elapsed()));
             if left.is_some_and(|left| left.is_zero()) {
                 break;
             }
             let options = Options { time_budget: left, ..self.options };
-            let places = first..self.sources.len().min(first + AT_A_TIME);
+            let places = first..self.candidates.len().min(first + AT_A_TIME);
             first = places.end;
             let plain = self.run_plain(places, options)?;
             let is_fine = |report: &Report| report.verdict == Verdict::Ok;
             let failed = plain.iter().filter(|(_, report)| !is_fine(report));
-            failing.extend(failed.map(|(place, _)| self.sources[*place].name()));
+            failing.extend(failed.map(|(place, _)| self.candidates[*place].source.name()));
             let mut cases = Vec::new();
             for hunt in self.open().collect::<Vec<usize>>() {
                 let mut hunts = self.hunts.borrow_mut();
@@ -98,6 +112,11 @@ impl<S: Subject> Search<'_, S> {
                         hunts[hunt].add(Run::new(place, report));
                     }
                 }
+            }
+            let mut size = self.pool_size();
+            while size > 1 {
+                cases = self.suspects(&cases, size, &plain, options)?;
+                size /= POOL_PARTS;
             }
             while !cases.is_empty() {
                 for (case, report) in self.run_mutated(&mut cases, options)? {
@@ -135,6 +154,42 @@ impl<S: Subject> Search<'_, S> {
         self.runner.subject.before_runs(&|| self.plan(0, None), self.runner.limit);
         sweep::sweep(places, options, run, ended, |_| {}).map_err(SearchError::System)?;
         Ok(reports)
+    }
+
+    /// How many mutants share a run at first. A few are all tried alone, which misses nothing.
+    fn pool_size(&self) -> usize {
+        let size = self.runner.subject.mutants_per_run().get();
+        if self.open().count() > size { size } else { 1 }
+    }
+
+    /// Lets up to `size` of the `cases` of a plan share a run. Returns those of the runs that fail.
+    fn suspects(
+        &self,
+        cases: &[Case],
+        size: usize,
+        plain: &BTreeMap<usize, Report>,
+        options: Options,
+    ) -> Result<Vec<Case>, SearchError> {
+        let run = |pool: &Vec<Case>| {
+            let hunts = self.hunts.borrow();
+            let names: Vec<&str> = pool.iter().map(|case| hunts[case.hunt].mutant.name).collect();
+            let plan = self.plan(pool[0].place, Some(&names.join(",")));
+            self.runner.run(&plan, Keeping::Nothing).0
+        };
+        let mut suspects = Vec::new();
+        let ended = |pool: &Vec<Case>, report: &Report| {
+            if report.verdict != Verdict::Ok {
+                return suspects.extend(pool);
+            }
+            for case in pool {
+                let run = Run { is_reached: true, ..Run::new(case.place, &plain[&case.place]) };
+                self.hunts.borrow_mut()[case.hunt].add(run);
+            }
+        };
+        sweep::sweep(pools(cases, size), options, run, ended, |_| {})
+            .map_err(SearchError::System)?;
+        suspects.sort_unstable();
+        Ok(suspects)
     }
 
     /// Runs `cases`, and returns those that fail. The further cases of their mutants stay.
@@ -208,8 +263,8 @@ impl<S: Subject> Search<'_, S> {
 
     /// Adds a run to its hunt. Saves its plan if it is the first one that found the mutant.
     fn add(&self, case: &Case, report: &Report) -> Result<(), SearchError> {
-        let source = &self.sources[case.place];
-        let run = Run::new(case.place, report);
+        let Candidate { source, is_in_sweep } = &self.candidates[case.place];
+        let run = Run { is_in_sweep: *is_in_sweep, ..Run::new(case.place, report) };
         let run = match source {
             Source::Seed(_) => run,
             Source::Other { name, .. } => {
@@ -233,11 +288,46 @@ impl<S: Subject> Search<'_, S> {
 
     /// The plan at `place`, with `mutant` switched on.
     fn plan(&self, place: usize, mutant: Option<&str>) -> S::Plan {
-        let plan = match &self.sources[place] {
+        let plan = match &self.candidates[place].source {
             Source::Seed(seed) => self.runner.subject.draw(*seed),
             Source::Other { seed, draw, .. } => draw(*seed),
             Source::File(_, plan) => plan.clone(),
         };
         plan.with(|header| header.mutant = mutant.map(str::to_owned))
+    }
+}
+
+/// Deals the `cases` of each plan into pools of at most `size`. One mutant may hide another, so
+/// each plan has other pools.
+fn pools(cases: &[Case], size: usize) -> Vec<Vec<Case>> {
+    let mut by_place: BTreeMap<usize, Vec<Case>> = BTreeMap::new();
+    for case in cases {
+        by_place.entry(case.place).or_default().push(*case);
+    }
+    let mut pools = Vec::new();
+    for (place, mut own) in by_place {
+        let mut die = Dice::new(place as u64).stream("pools", 0, 0);
+        own.sort_by_cached_key(|_| die.index(usize::MAX));
+        pools.extend(own.chunks(size).map(<[Case]>::to_vec));
+    }
+    pools
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_case_is_in_one_pool_of_its_plan_and_the_company_varies() {
+        let of_hunt = |hunt| [3, 4].map(|place| Case { hunt, place });
+        let cases: Vec<Case> = (0..10).flat_map(of_hunt).collect();
+        let pools = pools(&cases, 4);
+        assert_eq!(pools.iter().map(Vec::len).collect::<Vec<_>>(), [4, 4, 2, 4, 4, 2]);
+        assert!(pools.iter().all(|pool| pool.iter().all(|case| case.place == pool[0].place)));
+        let hunts = |pool: &[Case]| pool.iter().map(|case| case.hunt).collect::<Vec<_>>();
+        assert_ne!(hunts(&pools[0]), hunts(&pools[3]));
+        let mut dealt = pools.concat();
+        dealt.sort_unstable();
+        assert!(dealt == cases);
     }
 }
