@@ -3,10 +3,9 @@
 use std::cell::RefCell;
 
 use super::arguments::MutantArguments;
-use super::sweep::SEEDS_BY_DEFAULT;
 use super::{Cli, CommandError};
 use crate::catalog::Mutant;
-use crate::mutants::search::{Candidate, Search, Source};
+use crate::mutants::search::{Search, Source};
 use crate::mutants::{Hunt, Table};
 use crate::output;
 use crate::report::Verdict;
@@ -29,7 +28,7 @@ impl<S: Subject> Cli<'_, S> {
                 output::line(&format!("{mutant}: {plan}\n  {}", self.replay_line(file)));
             },
             hunts: RefCell::new(self.chosen(arguments)?.into_iter().map(Hunt::new).collect()),
-            candidates: self.candidates(arguments)?,
+            sources: self.sources(arguments)?,
             options: self.options(arguments.jobs, arguments.time_budget),
             status: RefCell::default(),
         };
@@ -63,18 +62,12 @@ impl<S: Subject> Cli<'_, S> {
         names.iter().map(|name| self.mutant(name)).collect()
     }
 
-    /// The plans in the order in which they are tried.
-    fn candidates(
-        &self,
-        arguments: &MutantArguments,
-    ) -> Result<Vec<Candidate<S::Plan>>, CommandError> {
-        let mut candidates = Vec::new();
+    fn sources(&self, arguments: &MutantArguments) -> Result<Vec<Source<S::Plan>>, CommandError> {
+        let mut sources = Vec::new();
         if arguments.corpus {
-            for (path, plan) in self.plans_in(&self.program.corpus())?.passing {
-                candidates.push(Candidate { source: Source::File(path, plan), is_in_sweep: false });
-            }
+            let plans = self.plans_in(&self.program.corpus())?.passing.into_iter();
+            sources.extend(plans.map(|(path, plan)| Source::File(path, plan)));
         }
-        let first_drawn = candidates.len();
         let (base, mut selection) = (arguments.base, self.select(&arguments.search)?);
         if arguments.quick && arguments.search.is_empty() {
             selection.others.clear();
@@ -86,23 +79,18 @@ impl<S: Subject> Cli<'_, S> {
                 } else {
                     (1, 1)
                 };
-                for at in turn.div_ceil(every) * count..(turn + 1).div_ceil(every) * count {
-                    let seed = base.wrapping_add(at);
-                    let name = search.run_name(seed);
-                    let source = Source::Other { name, seed, draw: search.draw };
-                    candidates.push(Candidate { source, is_in_sweep: at < search.in_sweep });
+                let seeds = turn.div_ceil(every) * count..(turn + 1).div_ceil(every) * count;
+                for seed in seeds.map(|at| base.wrapping_add(at)) {
+                    sources.push(Source::Other {
+                        name: search.run_name(seed),
+                        seed,
+                        draw: search.draw,
+                    });
                 }
             }
-            if selection.has_main {
-                let source = Source::Seed(base + turn);
-                candidates.push(Candidate { source, is_in_sweep: turn < SEEDS_BY_DEFAULT });
-            }
+            sources.extend(selection.has_main.then_some(Source::Seed(base + turn)));
         }
-        // A hunt ends at its first find. So the sweep's runs come first, to tell what it finds.
-        if arguments.search.is_empty() {
-            candidates[first_drawn..].sort_by_key(|candidate| !candidate.is_in_sweep);
-        }
-        Ok(candidates)
+        Ok(sources)
     }
 
     fn write(&self, table: &Table) -> Result<(), CommandError> {

@@ -25,8 +25,6 @@ pub struct Run {
     pub cpu_ms: u64,
     /// True if a node came to the mutant.
     pub is_reached: bool,
-    /// True if a default sweep has its plan.
-    pub is_in_sweep: bool,
     /// What found the mutant; `None`: nothing did.
     pub found_by: Option<String>,
 }
@@ -41,7 +39,6 @@ impl Run {
             cpu_ms: report.cpu_ms,
             // A run that crashed does not tell.
             is_reached: is_found || report.events.contains_key(REACHED),
-            is_in_sweep: false,
             found_by: is_found.then(|| found_by(report)),
         }
     }
@@ -105,8 +102,7 @@ impl Hunt {
             runs: counted.clone().count() as u64,
             cpu_s: counted.map(|run| run.cpu_ms).sum::<u64>().div_ceil(1_000),
         };
-        let is_in_sweep = self.catch().is_some_and(|run| run.is_in_sweep);
-        Row { name: self.mutant.name.to_owned(), found_by, is_in_sweep, effort }
+        Row { name: self.mutant.name.to_owned(), found_by, effort }
     }
 }
 
@@ -122,15 +118,13 @@ mod tests {
             place,
             cpu_ms: 600,
             is_reached: true,
-            is_in_sweep: place < 2,
             found_by: found_by.map(str::to_owned),
         };
         hunt.add(run(0, None));
         assert_eq!(hunt.row().found_by, "not found");
         hunt.add(run(2, Some("4")));
         hunt.add(run(1, Some("1, 6")));
-        let Row { found_by, is_in_sweep, effort, .. } = hunt.row();
-        assert!(is_in_sweep);
+        let Row { found_by, effort, .. } = hunt.row();
         assert_eq!((&*found_by, effort), ("1, 6", Effort { runs: 2, cpu_s: 2 }));
     }
 

@@ -18,8 +18,6 @@ pub struct Row {
     pub name: String,
     /// The points of the oracle that found it, or other words.
     pub found_by: String,
-    /// True if a run of the default sweep found it.
-    pub is_in_sweep: bool,
     /// The cost of finding it, or of trying.
     pub effort: Effort,
 }
@@ -42,11 +40,10 @@ impl Row {
     /// Reads a line of the table; `None`: it is no row of a mutant.
     fn read(line: &str) -> Option<Self> {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
-        let ["", name, _about, found_by, sweep, runs, cpu_s, ""] = cells[..] else { return None };
+        let ["", name, _about, found_by, runs, cpu_s, ""] = cells[..] else { return None };
         let name = name.strip_prefix('`')?.strip_suffix('`')?;
         let effort = Effort { runs: runs.parse().ok()?, cpu_s: cpu_s.parse().ok()? };
-        let is_in_sweep = sweep == "yes";
-        Some(Self { name: name.to_owned(), found_by: found_by.to_owned(), is_in_sweep, effort })
+        Some(Self { name: name.to_owned(), found_by: found_by.to_owned(), effort })
     }
 }
 
@@ -81,30 +78,24 @@ impl Table {
 
     /// The table in Markdown, in the order of `all`, with the score below.
     pub fn render(&self, all: &[Mutant]) -> String {
-        let mut out = "| mutant | what is wrong | found by | sweep | runs | CPU s |\n".to_owned();
-        out.push_str("|---|---|---|---|---|---|\n");
+        let mut out = "| mutant | what is wrong | found by | runs | CPU s |\n".to_owned();
+        out.push_str("|---|---|---|---|---|\n");
         let mut class = "";
         let mut rows = 0;
         let mut found = 0;
-        let mut in_sweep = 0;
         for mutant in all {
             let Some(row) = self.0.get(mutant.name) else { continue };
             if class != mutant.class {
                 class = mutant.class;
-                put(&mut out, &format!("| **{class}** | | | | | |"));
+                put(&mut out, &format!("| **{class}** | | | | |"));
             }
-            let Row { name, found_by, is_in_sweep, effort: Effort { runs, cpu_s } } = row;
+            let Row { name, found_by, effort: Effort { runs, cpu_s } } = row;
             let about = mutant.about;
-            let sweep = if *is_in_sweep { "yes" } else { "no" };
-            let line = format!("| `{name}` | {about} | {found_by} | {sweep} | {runs} | {cpu_s} |");
-            put(&mut out, &line);
-            in_sweep += u32::from(*is_in_sweep);
+            put(&mut out, &format!("| `{name}` | {about} | {found_by} | {runs} | {cpu_s} |"));
             rows += 1;
             found += u32::from(row.is_found());
         }
-        put(&mut out, &format!("\n**{found} of {rows} mutants are found.**"));
-        put(&mut out, &format!("The default sweep finds {in_sweep}."));
-        out
+        out + &format!("\n**{found} of {rows} mutants are found.**\n")
     }
 }
 
@@ -118,8 +109,7 @@ mod tests {
 
     fn row(name: &str, found_by: &str, runs: u64) -> Row {
         let effort = Effort { runs, cpu_s: 2 * runs };
-        let is_in_sweep = runs < 10;
-        Row { name: name.to_owned(), found_by: found_by.to_owned(), is_in_sweep, effort }
+        Row { name: name.to_owned(), found_by: found_by.to_owned(), effort }
     }
 
     #[test]
@@ -134,14 +124,13 @@ mod tests {
             page.starts_with("above\n<!--") && page.ends_with("<!-- end -->\nbelow\n"),
             "{page}"
         );
-        assert!(page.contains("| 6, 11 | yes | 3 | 6 |"), "{page}");
+        assert!(page.contains("| 6, 11 | 3 | 6 |"), "{page}");
         assert!(page.contains("**1 of 2 mutants are found.**"), "{page}");
 
         let second: Table = [row(names[1], "4", 250)].into_iter().collect();
         let page = second.written_to(&page, &all).unwrap();
-        assert!(page.contains("| 6, 11 | yes | 3 | 6 |"), "{page}");
-        assert!(page.contains("| 4 | no | 250 | 500 |"), "{page}");
-        assert!(page.contains("2 of 2 mutants are found.**\nThe default sweep finds 1."), "{page}");
+        assert!(page.contains("| 6, 11 | 3 | 6 |") && page.contains("| 4 | 250 | 500 |"), "{page}");
+        assert!(page.contains("**2 of 2 mutants are found.**"), "{page}");
         assert!(second.written_to("a page", &all).unwrap_err().starts_with("it has no lines"));
     }
 }
