@@ -255,7 +255,7 @@ fn short_plan(seed: u64) -> String {
 fn a_sweep_runs_each_protocol_alone_first_and_keeps_its_digest() {
     let all = text(&sim(&["sweep", "--seeds", "3..5"]).output().unwrap());
     let main = text(&sim(&["sweep", "--seeds", "3..5", "--search", "main"]).output().unwrap());
-    for name in ["anti-entropy", "disaster", "replicas", "ring", "handoff", "gossip"] {
+    for name in ["anti-entropy", "compound", "disaster", "replicas", "ring", "handoff", "gossip"] {
         assert!(
             all.contains(&format!("  {:<19} passed 2 of 2 runs", format!("search {name}"))),
             "{all}"
@@ -289,5 +289,25 @@ fn a_failure_of_any_search_is_saved_and_replays() {
         assert!(name.starts_with(search) && found.contains("[bounds/at-rest]"), "{found}");
         assert!(run(&format!("replay out/{name}.json")).contains("so this is the same run"));
         assert!(run(&format!("replay {name} --mutant {mutant}")).contains(digest));
+    }
+}
+
+#[cfg(madsim)]
+#[test]
+fn mutants_that_share_runs_are_each_found_alone() {
+    let folder = tempfile::tempdir().unwrap();
+    let some =
+        starling_sim::mutants::all().filter(|one| ["hints", "listings"].contains(&one.class));
+    let names: Vec<&str> = some.map(|mutant| mutant.name).collect();
+    assert!(names.len() > 25, "{names:?}");
+    let words = [&["mutants", "--search", "handoff", "--seeds", "16"], &names[..]].concat();
+    let found = text(&sim(&words).current_dir(&folder).output().unwrap());
+    assert!(found.contains("failed-hint-stays-in-flight: handoff-"), "{found}");
+    for file in found.lines().filter_map(|line| line.split_once(" replay ")) {
+        let replayed = sim(&["replay", file.1]).current_dir(&folder).output().unwrap();
+        assert!(text(&replayed).contains("so this is the same run"), "{}", text(&replayed));
+        let plan = std::fs::read(folder.path().join(file.1)).unwrap();
+        let plan: serde_json::Value = serde_json::from_slice(&plan).unwrap();
+        assert!(names.contains(&plan["mutant"].as_str().unwrap()), "{plan}");
     }
 }

@@ -1,8 +1,10 @@
 //! The command `mutants`: runs plans with each [mutant](crate::mutants) until one fails.
 
 use std::cell::RefCell;
+use std::ops::Range;
 
 use super::arguments::MutantArguments;
+use super::sweep::SEEDS_BY_DEFAULT;
 use super::{Cli, CommandError};
 use crate::catalog::Mutant;
 use crate::mutants::search::{Search, Source};
@@ -10,6 +12,9 @@ use crate::mutants::{Hunt, Table};
 use crate::output;
 use crate::report::Verdict;
 use crate::subject::Subject;
+
+/// Plans, and the places of some of them.
+type Sources<P> = (Vec<Source<P>>, Range<usize>);
 
 impl<S: Subject> Cli<'_, S> {
     /// Looks for the mutants that `arguments` name, and prints the table.
@@ -21,6 +26,7 @@ impl<S: Subject> Cli<'_, S> {
                 .for_each(|mutant| output::line(&format!("{:<42}{}", mutant.name, mutant.about)));
             return Ok(0);
         }
+        let (sources, sweep) = self.sources(arguments)?;
         let search = Search {
             runner: self.runner(),
             folder: self.program.failures(),
@@ -28,7 +34,7 @@ impl<S: Subject> Cli<'_, S> {
                 output::line(&format!("{mutant}: {plan}\n  {}", self.replay_line(file)));
             },
             hunts: RefCell::new(self.chosen(arguments)?.into_iter().map(Hunt::new).collect()),
-            sources: self.sources(arguments)?,
+            sources,
             options: self.options(arguments.jobs, arguments.time_budget),
             status: RefCell::default(),
         };
@@ -36,6 +42,11 @@ impl<S: Subject> Cli<'_, S> {
         let hunts = search.hunts.into_inner();
         let table: Table = hunts.iter().map(Hunt::row).collect();
         output::line(&format!("\n{}", table.render(&self.catalog.mutants).trim_end()));
+        if !sweep.is_empty() {
+            let finds = hunts.iter().filter_map(Hunt::catch);
+            let count = finds.filter(|run| sweep.contains(&run.place)).count();
+            output::line(&format!("Runs of the default sweep found {count} of them."));
+        }
         if arguments.write {
             self.write(&table)?;
         }
@@ -62,7 +73,9 @@ impl<S: Subject> Cli<'_, S> {
         names.iter().map(|name| self.mutant(name)).collect()
     }
 
-    fn sources(&self, arguments: &MutantArguments) -> Result<Vec<Source<S::Plan>>, CommandError> {
+    /// The plans in their order, and the places of those that a default sweep has too. These are
+    /// known only if all searches take part.
+    fn sources(&self, arguments: &MutantArguments) -> Result<Sources<S::Plan>, CommandError> {
         let mut sources = Vec::new();
         if arguments.corpus {
             let plans = self.plans_in(&self.program.corpus())?.passing.into_iter();
@@ -72,6 +85,17 @@ impl<S: Subject> Cli<'_, S> {
         if arguments.quick && arguments.search.is_empty() {
             selection.others.clear();
         }
+        // A hunt ends at its first find. So the sweep's runs come first, to tell what it finds.
+        let is_sweep_first = arguments.search.is_empty() && !selection.others.is_empty();
+        let sweep_start = sources.len();
+        let mut later = Vec::new();
+        let mut add = |source, is_in_sweep: bool| {
+            if is_sweep_first && is_in_sweep {
+                sources.push(source);
+            } else {
+                later.push(source);
+            }
+        };
         for turn in 0..arguments.seeds.min(u64::MAX - base) {
             for search in &selection.others {
                 let (count, every) = if selection.has_main {
@@ -79,18 +103,19 @@ impl<S: Subject> Cli<'_, S> {
                 } else {
                     (1, 1)
                 };
-                let seeds = turn.div_ceil(every) * count..(turn + 1).div_ceil(every) * count;
-                for seed in seeds.map(|at| base.wrapping_add(at)) {
-                    sources.push(Source::Other {
-                        name: search.run_name(seed),
-                        seed,
-                        draw: search.draw,
-                    });
+                for at in turn.div_ceil(every) * count..(turn + 1).div_ceil(every) * count {
+                    let seed = base.wrapping_add(at);
+                    let name = search.run_name(seed);
+                    add(Source::Other { name, seed, draw: search.draw }, at < search.in_sweep);
                 }
             }
-            sources.extend(selection.has_main.then_some(Source::Seed(base + turn)));
+            if selection.has_main {
+                add(Source::Seed(base + turn), turn < SEEDS_BY_DEFAULT);
+            }
         }
-        Ok(sources)
+        let sweep = sweep_start..sources.len();
+        sources.extend(later);
+        Ok((sources, sweep))
     }
 
     fn write(&self, table: &Table) -> Result<(), CommandError> {

@@ -36,13 +36,6 @@ const POOL_PARTS: usize = 5;
 const CONTROLS: u64 = 32;
 
 /// A plan that is tried with each mutant.
-pub(crate) struct Candidate<P> {
-    pub(crate) source: Source<P>,
-    /// True if a default sweep from the same first seed has this run.
-    pub(crate) is_in_sweep: bool,
-}
-
-/// Where a plan comes from.
 pub(crate) enum Source<P> {
     Seed(u64),
     /// A seed of another search than the main one.
@@ -75,7 +68,7 @@ struct Case {
 pub(crate) struct Search<'a, S: Subject> {
     pub(crate) runner: Runner<'a, S>,
     pub(crate) hunts: RefCell<Vec<Hunt>>,
-    pub(crate) candidates: Vec<Candidate<S::Plan>>,
+    pub(crate) sources: Vec<Source<S::Plan>>,
     pub(crate) options: Options,
     pub(crate) status: RefCell<Status>,
     /// Where the plans of failures are saved.
@@ -90,18 +83,18 @@ impl<S: Subject> Search<'_, S> {
         let started = Instant::now();
         let mut failing = Vec::new();
         let mut first = 0;
-        while first < self.candidates.len() && self.open().next().is_some() {
+        while first < self.sources.len() && self.open().next().is_some() {
             let left = self.options.time_budget.map(|all| all.saturating_sub(started.elapsed()));
             if left.is_some_and(|left| left.is_zero()) {
                 break;
             }
             let options = Options { time_budget: left, ..self.options };
-            let places = first..self.candidates.len().min(first + AT_A_TIME);
+            let places = first..self.sources.len().min(first + AT_A_TIME);
             first = places.end;
             let plain = self.run_plain(places, options)?;
             let is_fine = |report: &Report| report.verdict == Verdict::Ok;
             let failed = plain.iter().filter(|(_, report)| !is_fine(report));
-            failing.extend(failed.map(|(place, _)| self.candidates[*place].source.name()));
+            failing.extend(failed.map(|(place, _)| self.sources[*place].name()));
             let mut cases = Vec::new();
             for hunt in self.open().collect::<Vec<usize>>() {
                 let mut hunts = self.hunts.borrow_mut();
@@ -263,8 +256,8 @@ impl<S: Subject> Search<'_, S> {
 
     /// Adds a run to its hunt. Saves its plan if it is the first one that found the mutant.
     fn add(&self, case: &Case, report: &Report) -> Result<(), SearchError> {
-        let Candidate { source, is_in_sweep } = &self.candidates[case.place];
-        let run = Run { is_in_sweep: *is_in_sweep, ..Run::new(case.place, report) };
+        let source = &self.sources[case.place];
+        let run = Run::new(case.place, report);
         let run = match source {
             Source::Seed(_) => run,
             Source::Other { name, .. } => {
@@ -288,7 +281,7 @@ impl<S: Subject> Search<'_, S> {
 
     /// The plan at `place`, with `mutant` switched on.
     fn plan(&self, place: usize, mutant: Option<&str>) -> S::Plan {
-        let plan = match &self.candidates[place].source {
+        let plan = match &self.sources[place] {
             Source::Seed(seed) => self.runner.subject.draw(*seed),
             Source::Other { seed, draw, .. } => draw(*seed),
             Source::File(_, plan) => plan.clone(),
