@@ -129,6 +129,27 @@ fn a_batch_that_was_replayed_and_never_acked_is_missed_too() {
 }
 
 #[test]
+fn a_start_notes_a_replayed_hint_and_keeps_the_note_through_further_starts() {
+    run(async {
+        let dir = temp_dir();
+        let engine = open(dir.path(), plain()).await;
+        engine.claim("n1").await.unwrap();
+        put(&engine, 0, "value").await;
+        engine.put_hint("n2", &key(1), object("hint"), 0).unwrap().ackable().await.unwrap();
+        let noted = fs::read(&dir.path().join("last-batch")).await.unwrap();
+
+        // In the image the note is set back, as if neither write had been acked.
+        let dir = folder(&image(dir.path()).await).await;
+        for _ in 0..3 {
+            let engine = open(dir.path(), plain()).await;
+            assert_eq!(fs::read(&dir.path().join("last-batch")).await.unwrap(), noted);
+            assert!(engine.hinted(&key(1)).is_some());
+            engine.close().await.unwrap();
+        }
+    });
+}
+
+#[test]
 fn whichever_files_are_lost_a_start_has_all_keys_or_is_refused() {
     run(async {
         let whole = killed().await;
