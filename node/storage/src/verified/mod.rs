@@ -230,8 +230,10 @@ impl Verification {
                 unverified.add(range);
             }
         }
-        for range in changes.salvaging.iter().filter(|_| !mutant("salvaged-range-counts-meanwhile"))
-        {
+        for range in &changes.salvaging {
+            if mutant("salvaged-range-counts-meanwhile") {
+                continue;
+            }
             unverified.add(*range);
         }
         self.tree.change_unverified(|_before| unverified);

@@ -64,7 +64,8 @@ fn cut_link(case: &mut Case) {
 
 /// It is away for the first half of the state.
 fn behind_cut_link(case: &mut Case) {
-    let (one, other) = (vec![case.node], case.die.sample(&case.others(), 1));
+    let one = vec![case.node];
+    let other = case.die.sample(&case.others(), 1);
     case.fault(StoreFault::OneWay { from: one.clone(), to: other.clone() });
     case.fault(StoreFault::OneWay { from: other, to: one });
     let node = case.node;
