@@ -70,10 +70,10 @@ fn index_of_regression_plans_is_current() {
     }
     let open = plans("seeds/open");
     if !open.is_empty() {
-        text += "\n## Known failures\n\n";
+        text += "\n## Known failures\n\n| plan |\n|---|\n";
     }
     for name in open {
-        text += &format!("- [{name}](open/{name}.json)\n");
+        text += &format!("| [{name}](open/{name}.json) |\n");
     }
     keep_current("seeds/README.md", &text);
 }
