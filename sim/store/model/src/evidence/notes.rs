@@ -96,6 +96,8 @@ pub enum Noted {
     HandedOff(u64),
     /// It removed the data of this partition.
     Removed(u64),
+    /// It stopped serving its replicas until a ring admits its directory.
+    AdmissionAwaited,
     /// A read of a key with this token got its replies after its deadline.
     ReadOverdue(u64),
     /// A request heard that a replica of the partition is elsewhere, from the node with the index

@@ -166,6 +166,7 @@ impl Reader {
             node::TombstoneCollected { key, digest } => {
                 Noted::TombstoneCollected { key: *self.words.keys.get(&key.0)?, digest: digest.0 }
             },
+            node::AdmissionAwaited => Noted::AdmissionAwaited,
             node::ReadOverdue { key } => Noted::ReadOverdue(key.0),
             node::RootGiven { partition, root } => {
                 Noted::HandOverBegun { partition: partition.into(), root: root.0 }

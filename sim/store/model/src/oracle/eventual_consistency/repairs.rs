@@ -8,6 +8,9 @@
 //!
 //! Exemption `link-fault`: The link between coordinator and replica was bad, or lost or delayed a
 //! packet. A repair is not retried for long.
+//!
+//! Exemption `not-admitted`: Between its reply and the repair, the replica found its directory old.
+//! It then only routes requests until it is admitted, and compares all its data afterwards.
 
 use std::collections::BTreeMap;
 
@@ -43,6 +46,10 @@ pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
         let Noted::ReadOverdue(token) = note.what else { return None };
         Some(((token, note.node), note.at_ns))
     }));
+    let withdrawn = Times::new(evidence.notes.iter().filter_map(|note| {
+        let Noted::AdmissionAwaited = note.what else { return None };
+        Some((note.node, note.at_ns))
+    }));
     let mut requests: BTreeMap<(u64, NodeNo), Vec<&Operation>> = BTreeMap::new();
     for op in &evidence.history.ops {
         requests.entry((protocol.token(op.key), op.node)).or_default().push(op);
@@ -65,6 +72,7 @@ pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
             (placement.is_resizing || !placement.fixed.contains(&home), placement.reason),
             (protocol.has_fences && is_behind, "older-ring"),
             (both.iter().any(|at| is_impaired(evidence, *at, from_ns, until_ns)), "node-fault"),
+            (withdrawn.has(home, (from_ns, until_ns)), "not-admitted"),
             (evidence.link_disturbed(node, home, from_ns, until_ns), "link-fault"),
             (both.iter().any(|at| evidence.limit_reached(*at, at_ns, until_ns)), "limit-reached"),
             (refused.has((token, home), (at_ns, until_ns)), "limit-reached"),

@@ -110,6 +110,25 @@ fn a_repair_is_exempt_only_for_its_own_replica_and_link() {
 }
 
 #[test]
+fn a_repair_is_exempt_only_if_its_replica_withdraws_meanwhile() {
+    // The read begins at 12 s, and finds n2 stale at 20 s.
+    for (withdrawn, at_ms, expected) in [
+        (2, 12_000, "not-admitted"),
+        (2, 21_500, "not-admitted"),
+        (2, 11_999, FAILS),
+        (2, 22_000, FAILS),
+        (1, 20_000, FAILS),
+    ] {
+        let stale = stepping(&[Noted::FoundBehind { key: KEY, home: NodeNo(2) }]);
+        let mut run = noting(stale, &[Noted::AdmissionAwaited]);
+        run.notes[1].node = NodeNo(withdrawn);
+        run.notes[1].at_ns = at_ms * 1_000_000;
+        run.notes.sort_by_key(|note| note.at_ns);
+        assert_eq!(verdict("read-repair", &run), expected, "n{withdrawn} at {at_ms}");
+    }
+}
+
+#[test]
 fn a_node_recovers_from_a_disk_fault_only_while_it_runs() {
     // The fault of n2 ends at 1 s, and the read begins at 12 s.
     for (paused, from_ms, to_ms, expected) in [
