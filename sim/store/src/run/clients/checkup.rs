@@ -30,6 +30,9 @@ const MACHINE: u32 = 5;
 /// The keys of a batch.
 const KEYS: usize = 8;
 
+/// The room that a key may need in a memtable, with its siblings and the actors of all restarts.
+const KEY_BYTES: u64 = 512;
+
 /// The writes whose syncs are counted.
 const SINGLE_WRITES: usize = 3;
 
@@ -139,14 +142,17 @@ impl Load<'_> {
     async fn run_at(&mut self, node: NodeNo) {
         let reads = for_each_key("get", core::BUCKET);
         let found = self.send(Batch { node, work: Work::Reads }, reads).await;
+        let plan = &self.cluster.plan;
+        // A batch that overfills the memtables waits for flushes, whose time depends on the data.
+        let room = plan.settings.engine.map_or(u64::MAX, |engine| engine.memtable_bytes);
+        let keys_max = usize::try_from(room / KEY_BYTES).unwrap_or(KEYS);
         let mut writes = Vec::new();
-        for (number, read) in found.iter().enumerate() {
+        for (number, read) in found.iter().enumerate().take(keys_max) {
             let mut put = json!({"bucket": core::BUCKET, "key": name(number), "value": 0});
             put["context"] = read["context"].clone();
             writes.push(json!({"put": put}));
         }
         self.send(Batch { node, work: Work::Writes }, writes).await;
-        let plan = &self.cluster.plan;
         let has_time = plan.links.across_datacenters.is_none()
             || budget::request_max_ms(plan) >= WAN_REGISTERS_MS;
         if plan.registers.is_some() && has_time {
