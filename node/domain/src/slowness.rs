@@ -29,6 +29,8 @@ const VALID_MAX: Duration = Duration::from_secs(60);
 const EXPECTED: Duration = Duration::from_millis(10);
 /// Pings and syncs that differ by less than this are alike.
 const LAG_NOISE: Duration = Duration::from_millis(5);
+/// Queues on a healthy link make a ping take up to so many times its best time.
+const JITTER: u32 = 4;
 /// So many quick pings in a row end a lag. Until then nodes may disagree about a peer that was
 /// paused, and send one register's commands to rival proposers. It fits the recovery time of 3 s.
 const QUICK_PINGS: usize = 3;
@@ -90,7 +92,7 @@ impl RoundTrips {
         if !mutant("lag-outlasts-its-cause") {
             slow = slow.min(self.last[..QUICK_PINGS].iter().copied().max().unwrap_or_default());
         }
-        slow.saturating_sub(2 * self.least())
+        slow.saturating_sub(JITTER * self.least())
     }
 
     /// The shortest time so far.
@@ -226,6 +228,8 @@ mod tests {
         assert!(lags(&[1, 50, 50], 0));
         assert!(!lags(&[1, 50, 50], 20), "all are slow");
         assert!(!lags(&[50, 50, 50], 0), "it is far away");
+        assert!(!lags(&[40, 160, 150], 0), "a long link has more jitter");
+        assert!(lags(&[40, 170, 170], 0));
         assert!(!lags(&[1, 900, 1], 0));
         assert!(lags(&[1, 50, 50, 1, 1], 0));
         assert!(!lags(&[1, 50, 50, 1, 1, 1], 0));
