@@ -80,7 +80,9 @@ impl LastBatch {
             return Ok(());
         }
         self.batch = batch;
-        self.file.write_all_at_and_sync(0, encode(self.folder_id, batch)).await
+        // `open` has just written these bytes. An ordinary write may fail halfway, and tear them.
+        self.file.overwrite_cached(0, &encode(self.folder_id, batch))?;
+        self.file.sync_data().await
     }
 
     /// Makes the last note durable.
