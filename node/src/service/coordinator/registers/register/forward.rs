@@ -36,14 +36,21 @@ use crate::service::cluster::calls;
 const TICK: Duration = Duration::from_millis(50);
 /// Round trips of a command, with a margin: it may wait for one batch, and then need both phases.
 const TRIPS: u32 = 6;
+/// The same if its connections have to be opened first.
+const TRIPS_UNCONNECTED: u32 = 3 * TRIPS;
 
 impl Coordinator {
     /// The time after which a proposer of `key` is slow.
     pub(super) fn proposer_timeout(&self, view: &View, key: &Key) -> Duration {
         let links = |node: NodeIndex| {
-            let rtt = view.peer(node).filter(|peer| peer.is_usable()).and_then(Peer::steady_rtt);
             let most = 3 * calls::deadline(view, [node], Duration::ZERO).since(time::now());
-            rtt.map_or(most, |rtt| most.min(TRIPS * rtt))
+            let Some(peer) = view.peer(node) else { return most };
+            if !peer.is_usable() && mutant("pauses-delay-an-idle-proposer") {
+                return most;
+            }
+            // Earlier pauses of the peer have raised the average, on which `most` rests.
+            let trips = if peer.is_usable() { TRIPS } else { TRIPS_UNCONNECTED };
+            peer.steady_rtt().map_or(most, |rtt| most.min(trips * rtt))
         };
         let homes = view.homes(view.partition_of(key));
         self.timeouts.slow_ack + homes.iter().map(|home| links(home.node)).max().unwrap_or_default()
