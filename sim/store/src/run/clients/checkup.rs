@@ -39,8 +39,9 @@ const SINGLE_WRITES: usize = 3;
 /// A write turns to a fallback after 300 ms, so hints come this long after the load at the latest.
 const AFTERMATH: Duration = Duration::from_millis(400);
 
-/// A write of a register crosses the WAN up to six times, and needs such a timeout.
-const WAN_REGISTERS_MS: u64 = 2_000;
+/// The timeout for four round trips over the WAN. A write of a register takes up to three, and a
+/// request for which a proxy has to connect up to four.
+const WAN_TIMEOUT_MS: u64 = 2_000;
 
 /// A node that was slow is avoided for a minute at the most.
 const AVOIDED_NS: u64 = 60_000_000_000;
@@ -140,9 +141,19 @@ struct Sent {
 
 impl Load<'_> {
     async fn run_at(&mut self, node: NodeNo) {
+        let plan = Arc::clone(&self.cluster.plan);
+        let has_time = plan.links.across_datacenters.is_none()
+            || budget::request_max_ms(&plan) >= WAN_TIMEOUT_MS;
+        let own = &plan.nodes[node.index()];
+        let is_near_data = plan
+            .nodes
+            .iter()
+            .any(|other| other.datacenter == own.datacenter && !other.proxy && !other.spare);
+        if own.proxy && !is_near_data && !has_time {
+            return;
+        }
         let reads = for_each_key("get", core::BUCKET);
         let found = self.send(Batch { node, work: Work::Reads }, reads).await;
-        let plan = &self.cluster.plan;
         // A batch that overfills the memtables waits for flushes, whose time depends on the data.
         let room = plan.settings.engine.map_or(u64::MAX, |engine| engine.memtable_bytes);
         let keys_max = usize::try_from(room / KEY_BYTES).unwrap_or(KEYS);
@@ -153,8 +164,6 @@ impl Load<'_> {
             writes.push(json!({"put": put}));
         }
         self.send(Batch { node, work: Work::Writes }, writes).await;
-        let has_time = plan.links.across_datacenters.is_none()
-            || budget::request_max_ms(plan) >= WAN_REGISTERS_MS;
         if plan.registers.is_some() && has_time {
             // Unlike reads they go to a proposer, and they leave no value for other clients.
             let deletes = for_each_key("delete", registers::BUCKET);
