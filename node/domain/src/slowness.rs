@@ -155,7 +155,11 @@ impl Latency {
             (before * (GAIN - 1) + took) / GAIN
         };
         self.average = Some(average);
-        self.valid_until = now + (took.max(average) * VALID_FACTOR).clamp(VALID_MIN, VALID_MAX);
+        // A quick call must not prolong what a slow one has left in the average.
+        let is_exact = has_succeeded && !mutant("quick-call-prolongs-slowness");
+        let evidence = if is_exact { took } else { took.max(average) };
+        let lifetime = (evidence * VALID_FACTOR).clamp(VALID_MIN, VALID_MAX);
+        self.valid_until = self.valid_until.max(now + lifetime);
     }
 
     /// `None`: the measurement has expired, so the next call should try this peer.
@@ -214,6 +218,15 @@ mod tests {
         assert!(!is_slow(&latency, 20_002));
         latency.begin(at(20_010));
         assert!(is_slow(&latency, 20_100), "a call that hangs counts before it ends");
+    }
+
+    #[test]
+    fn quick_calls_do_not_prolong_the_minute_after_a_slow_one() {
+        let mut latency = Latency::default();
+        call(&mut latency, 0, 80_000, false);
+        call(&mut latency, 100_000, 1, true);
+        assert!(latency.is_slow(at(139_999), MS, MS));
+        assert!(!latency.is_slow(at(140_000), MS, MS));
     }
 
     #[test]

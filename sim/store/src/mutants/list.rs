@@ -641,6 +641,8 @@ const REGISTERS: &[Bug] = &[
         "a value that was acked under an outdated policy is never read",
     ),
     ("hung-proposer-is-awaited", "a command waits for a silent proposer until the connection ends"),
+    ("pauses-delay-an-idle-proposer", "earlier pauses lengthen the wait for an idle proposer"),
+    ("quick-call-prolongs-slowness", "each call to a peer that was slow renews its minute"),
     ("lag-outlasts-its-cause", "a node that was paused, and its only neighbor, stay slow for 5 s"),
     ("busy-proposer-is-passed-over", "a late response makes two proposers compete for a key"),
     ("remote-proposer-has-no-successor", "a command fails after the wait for a remote proposer"),
