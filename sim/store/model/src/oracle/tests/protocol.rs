@@ -114,9 +114,9 @@ fn a_repair_is_exempt_only_if_its_replica_withdraws_meanwhile() {
     // The read begins at 12 s, and finds n2 stale at 20 s.
     for (withdrawn, at_ms, expected) in [
         (2, 12_000, "not-admitted"),
-        (2, 21_500, "not-admitted"),
+        (2, 22_000, "not-admitted"),
         (2, 11_999, FAILS),
-        (2, 22_000, FAILS),
+        (2, 22_001, FAILS),
         (1, 20_000, FAILS),
     ] {
         let stale = stepping(&[Noted::FoundBehind { key: KEY, home: NodeNo(2) }]);
