@@ -9,8 +9,8 @@
 //! Exemption `link-fault`: The link between coordinator and replica was bad, or lost or delayed a
 //! packet. A repair is not retried for long.
 //!
-//! Exemption `not-admitted`: Between its reply and the repair, the replica found its directory old.
-//! It then only routes requests until it is admitted, and compares all its data afterwards.
+//! Exemption `not-admitted`: The replica found its directory old between the start of the read and
+//! the bound of the repair. It then only routes requests until it is admitted.
 
 use std::collections::BTreeMap;
 
