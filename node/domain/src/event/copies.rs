@@ -39,6 +39,8 @@ events! {
     ClockOverruled { key: Token, by_ms: i64 }
         "corrects its clock by {by_ms} ms for {key}, as the replicas say";
     CopyBehind { key: Token, home: Member } "finds the copy of {key} on {home} stale";
+    RepairNotHeld { key: Token, home: Member }
+        "cannot repair {key} on {home}, which does not hold its replica now";
     CopyDigested { digest: Hash, context: Hash } "has a new digest of a copy";
     CopyKeptApart { key: Token } "keeps a write of {key} apart from its unverified copy";
     CreationAwaited { key: Token } "waits for {key} to get a value";

@@ -343,11 +343,8 @@ impl Coordinator {
         let homes = view.homes(view.partition_of(key));
         for home in answer.stale.iter().filter_map(|node| homes.of_node(Some(*node))) {
             let Some(permit) = self.background_permit() else { continue };
-            event::CopyBehind {
-                key: key.token(),
-                home: event::Member::named(view.name(home.node)),
-            }
-            .note();
+            let member = event::Member::named(view.name(home.node));
+            event::CopyBehind { key: key.token(), home: member }.note();
             if mutant("no-read-repair") {
                 continue;
             }
@@ -357,6 +354,7 @@ impl Coordinator {
             let request = Replicate { replica: home.replica, key, object, forwarded: None };
             let retry = self.timeouts.retry();
             let head = RequestHead { request_id, deadline: retry.give_up_at };
+            let token = request.key.token();
             let peer = view.peer(home.node).cloned();
             let replica = self.replica.clone();
             task::spawn(async move {
@@ -366,6 +364,9 @@ impl Coordinator {
                     None => request.answer(replica, head).await.map_err(CallError::from),
                     Some(peer) => peer.call_with_retry(head, &request, retry).await,
                 };
+                if let Err(CallError::Refused(Refusal::NotHolder { .. })) = stored {
+                    event::RepairNotHeld { key: token, home: member }.note();
+                }
                 if let Err(error) = stored {
                     let node = home.node.0;
                     tracing::debug!(request_id, node, %error, "read repair failed");

@@ -98,6 +98,8 @@ pub enum Noted {
     Removed(u64),
     /// It stopped serving its replicas until a ring admits its directory.
     AdmissionAwaited,
+    /// Its repair of a key was refused, since `home` does not hold the replica now.
+    RepairNotHeld { key: KeyIndex, home: NodeNo },
     /// A read of a key with this token got its replies after its deadline.
     ReadOverdue(u64),
     /// A request heard that a replica of the partition is elsewhere, from the node with the index

@@ -219,6 +219,10 @@ impl Reader {
                 let both = self.words.keys.get(&key.0).zip(self.words.nodes.get(&home.0));
                 both.map(|(key, home)| Noted::FoundBehind { key: *key, home: *home })
             },
+            node::RepairNotHeld { key, home } => {
+                let both = self.words.keys.get(&key.0).zip(self.words.nodes.get(&home.0));
+                both.map(|(key, home)| Noted::RepairNotHeld { key: *key, home: *home })
+            },
             node::PartitionCompared { partition, with } => {
                 let shallow = Event { kind: node::ExchangeShallow::NAME, ..*event };
                 let with = self.words.nodes.get(&with.0).filter(|_| self.shallow != Some(shallow));

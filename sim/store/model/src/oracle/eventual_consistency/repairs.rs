@@ -9,8 +9,8 @@
 //! Exemption `link-fault`: The link between coordinator and replica was bad, or lost or delayed a
 //! packet. A repair is not retried for long.
 //!
-//! Exemption `not-admitted`: The replica found its directory old between the start of the read and
-//! the bound of the repair. It then only routes requests until it is admitted.
+//! Exemption `not-admitted`: The replica refused this repair, and had found its directory old since
+//! the start of the read. It then only routes requests until it is admitted.
 
 use std::collections::BTreeMap;
 
@@ -50,6 +50,10 @@ pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
         let Noted::AdmissionAwaited = note.what else { return None };
         Some((note.node, note.at_ns))
     }));
+    let not_held = Times::new(evidence.notes.iter().filter_map(|note| {
+        let Noted::RepairNotHeld { key, home } = note.what else { return None };
+        Some(((key, note.node, home), note.at_ns))
+    }));
     let mut requests: BTreeMap<(u64, NodeNo), Vec<&Operation>> = BTreeMap::new();
     for op in &evidence.history.ops {
         requests.entry((protocol.token(op.key), op.node)).or_default().push(op);
@@ -66,13 +70,15 @@ pub(crate) fn check(evidence: &Evidence, found: &mut Ledger) {
         let until_ns = at_ns + REPAIR_NS + CROSSINGS * delay_ns(evidence, node, home);
         let placement = Placement::of(evidence, key, node, (from_ns, until_ns));
         let is_behind = ring_of(evidence, node, at_ns) < newest(evidence, until_ns);
+        let refused_ns = not_held.first((key, node, home), (at_ns, until_ns));
+        let awaits_admission = refused_ns.is_some_and(|ns| withdrawn.has(home, (from_ns, ns)));
         let both = [node, home];
         let why = first_of([
             (evidence.kept.is_none() || ends_before(evidence, until_ns), "run-ended"),
             (placement.is_resizing || !placement.fixed.contains(&home), placement.reason),
             (protocol.has_fences && is_behind, "older-ring"),
             (both.iter().any(|at| is_impaired(evidence, *at, from_ns, until_ns)), "node-fault"),
-            (withdrawn.has(home, (from_ns, until_ns)), "not-admitted"),
+            (awaits_admission, "not-admitted"),
             (evidence.link_disturbed(node, home, from_ns, until_ns), "link-fault"),
             (both.iter().any(|at| evidence.limit_reached(*at, at_ns, until_ns)), "limit-reached"),
             (refused.has((token, home), (at_ns, until_ns)), "limit-reached"),

@@ -182,9 +182,15 @@ impl<K: Ord + Copy> Times<K> {
     }
 
     /// True if `what` happened in this time, both ends included.
-    pub(super) fn has(&self, what: K, (from_ns, to_ns): (u64, u64)) -> bool {
+    pub(super) fn has(&self, what: K, span: (u64, u64)) -> bool {
+        self.first(what, span).is_some()
+    }
+
+    /// When `what` first happened in this time, both ends included.
+    pub(super) fn first(&self, what: K, (from_ns, to_ns): (u64, u64)) -> Option<u64> {
         let next = self.0.partition_point(|event| *event < (what, from_ns));
-        self.0.get(next).is_some_and(|event| *event <= (what, to_ns))
+        let event = self.0.get(next).filter(|event| **event <= (what, to_ns))?;
+        Some(event.1)
     }
 }
 

@@ -110,21 +110,26 @@ fn a_repair_is_exempt_only_for_its_own_replica_and_link() {
 }
 
 #[test]
-fn a_repair_is_exempt_only_if_its_replica_withdraws_meanwhile() {
+fn a_repair_is_exempt_only_if_a_replica_that_has_withdrawn_refuses_it() {
     // The read begins at 12 s, and finds n2 stale at 20 s.
-    for (withdrawn, at_ms, expected) in [
-        (2, 12_000, "not-admitted"),
-        (2, 22_000, "not-admitted"),
-        (2, 11_999, FAILS),
-        (2, 22_001, FAILS),
-        (1, 20_000, FAILS),
+    for (withdrawn, withdrawn_ms, refuser, refused_ms, expected) in [
+        (2, 12_000, 2, 20_000, "not-admitted"),
+        (2, 22_000, 2, 22_000, "not-admitted"),
+        (2, 11_999, 2, 20_000, FAILS),
+        (2, 20_001, 2, 20_000, FAILS),
+        (2, 12_000, 2, 19_999, FAILS),
+        (2, 12_000, 2, 22_001, FAILS),
+        (2, 12_000, 3, 20_000, FAILS),
+        (1, 12_000, 2, 20_000, FAILS),
     ] {
         let stale = stepping(&[Noted::FoundBehind { key: KEY, home: NodeNo(2) }]);
-        let mut run = noting(stale, &[Noted::AdmissionAwaited]);
+        let refusal = Noted::RepairNotHeld { key: KEY, home: NodeNo(refuser) };
+        let mut run = noting(stale, &[Noted::AdmissionAwaited, refusal]);
         run.notes[1].node = NodeNo(withdrawn);
-        run.notes[1].at_ns = at_ms * 1_000_000;
+        run.notes[1].at_ns = withdrawn_ms * MS;
+        run.notes[2].at_ns = refused_ms * MS;
         run.notes.sort_by_key(|note| note.at_ns);
-        assert_eq!(verdict("read-repair", &run), expected, "n{withdrawn} at {at_ms}");
+        assert_eq!(verdict("read-repair", &run), expected, "{:?}", run.notes);
     }
 }
 
