@@ -39,6 +39,8 @@ const FRAME_BYTES: usize = 40;
 /// members each round. Else 1,000 nodes that start at once need 20 s to know each other, since the
 /// last gaps are found by luck alone.
 const LEARNING_INTERVALS: u32 = 4;
+/// For this many rounds after it has raised its incarnation, a member offers its record.
+pub(super) const RECORD_ROUNDS: u32 = 4;
 /// Seeds that a node asks at once while it joins.
 const SEEDS_ASKED: usize = 16;
 /// One of the members that are down or stopped gets a summary at least once in so many rounds.
@@ -116,12 +118,26 @@ impl Machine {
             summaries.extend(self.summaries_of_all(rng));
         }
         partners.extend(self.rival_to_ask(now));
-        let messages: Vec<Message> = summaries.into_iter().map(Message::Summary).collect();
+        let mut messages: Vec<Message> = summaries.into_iter().map(Message::Summary).collect();
+        messages.extend(self.changed_record());
         for to in partners {
             messages.iter().for_each(|message| self.send(to, message, out));
         }
         // Without jitter, members that started at once would send at once for ever.
         self.round_due = now + self.options.interval.mul_f64(rng.random_range(0.95..1.05));
+    }
+
+    /// The own record, if it has just changed and there are several datacenters.
+    ///
+    /// Heartbeats of a new incarnation count once its record has come. If this member does not hear
+    /// its neighbors ask for that, it would reach them over the WAN, perhaps after its death.
+    fn changed_record(&mut self) -> Option<Message> {
+        self.record_rounds = self.record_rounds.checked_sub(1)?;
+        if !self.members.values().any(|entry| entry.is_far) || mutant("record-waits-to-be-asked") {
+            return None;
+        }
+        let record = self.record_to_send(self.own_hash)?.clone();
+        Some(Message::News(News { records: vec![record], ..News::default() }))
     }
 
     /// Chooses who gets a summary: `fanout` members of the own datacenter that may be alive, in

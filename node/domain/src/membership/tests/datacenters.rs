@@ -82,6 +82,22 @@ fn dead_member_is_down_everywhere_if_another_one_lives_in_its_datacenter() {
 }
 
 #[test]
+fn neighbors_get_the_new_record_of_a_deaf_member_with_its_next_round() {
+    for seed in 0..10 {
+        let mut net = two_datacenters(3, 3, seed);
+        net.cuts.extend([(1, 0), (2, 0)]);
+        net.run_ms(30_000);
+        net.call(0, |machine, _, _| machine.raise_generation(77));
+        net.run_ms(1_200);
+        for neighbor in [1, 2] {
+            let members = &net.nodes[neighbor].machine.members;
+            let has_it = members.values().any(|entry| entry.record.info.generation == 77);
+            assert!(has_it, "node {neighbor}, seed {seed}");
+        }
+    }
+}
+
+#[test]
 fn more_dead_members_than_a_datagram_can_report_are_down_within_45_intervals() {
     for seed in 0..10 {
         let mut net = two_datacenters(14, 22, seed);

@@ -217,11 +217,8 @@ impl Watch<'_> {
                 })
             };
             near.iter().any(|to| {
-                // The heartbeats of a new incarnation count once its record has come, and a node
-                // that is deaf cannot be asked for that.
-                let is_cut_off = cut.fault == Effect::LinkCut.on_link(node, *to)
-                    || cut.fault == Effect::LinkCut.on_link(*to, node);
-                is_cut_off && far.iter().any(|via| is_open(node, *via))
+                cut.fault == Effect::LinkCut.on_link(node, *to)
+                    && far.iter().any(|via| is_open(node, *via))
             })
         })
     }

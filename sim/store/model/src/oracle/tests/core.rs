@@ -158,23 +158,6 @@ fn heartbeats_that_came_over_the_wan_have_the_widest_bound() {
 }
 
 #[test]
-fn a_node_that_was_deaf_to_its_datacenter_has_the_widest_bound() {
-    for (deaf_to, to_ms, expected) in
-        [(1, 1_800, "ok"), (1, 1_799, "violation"), (4, 1_800, "violation")]
-    {
-        let cut = during(1, to_ms, Effect::LinkCut.on_link(node(deaf_to), node(3)));
-        let mut run = phase("1>3:down@6000 2>3:down@6000", &[cut]);
-        run.datacenters[3] = 2;
-        run.membership.as_mut().unwrap().processes.push(crate::evidence::Process {
-            node: NodeNo(4),
-            start_ns: 0,
-            end: None,
-        });
-        assert_eq!(verdict(&run, "failure-detection"), expected, "{cut:?}");
-    }
-}
-
-#[test]
 fn an_incident_is_a_case_of_gossip_only_if_it_outlasts_the_bound() {
     for (how, to_ms, beliefs, check, expected) in [
         (Failure::Silent, 5_810, "", "failure-detection", "no case"),
