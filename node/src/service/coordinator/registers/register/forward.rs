@@ -38,6 +38,8 @@ const TICK: Duration = Duration::from_millis(50);
 const TRIPS: u32 = 6;
 /// The same if its connections have to be opened first.
 const TRIPS_UNCONNECTED: u32 = 3 * TRIPS;
+/// What a prompt pong may take beyond two round trips.
+const PONG_MARGIN: Duration = Duration::from_millis(10);
 
 impl Coordinator {
     /// The time after which a proposer of `key` is slow.
@@ -113,11 +115,39 @@ impl Coordinator {
         if !self.has_live_majority(&key) {
             return Outcome::Unavailable;
         }
+        let run = async {
+            if !self.has_earlier_proposer(&key, head).await {
+                return self.propose(head, request).await;
+            }
+            event::ProposerPreferred { key: key.token() }.note();
+            let give_up_at = time::now() + self.timeouts.unreachable;
+            Box::pin(self.route(head, &request, give_up_at)).await
+        };
         tokio::select! {
             biased;
-            outcome = self.propose(head, request) => outcome,
+            outcome = run => outcome,
             () = self.silence_of_majority(&key) => Outcome::Unknown,
         }
+    }
+
+    /// True if a proposer that comes before this node responds at once. Then only the sender of a
+    /// command misses it, and proposing here would compete with it.
+    async fn has_earlier_proposer(&self, key: &Key, head: RequestHead) -> bool {
+        let view = self.cluster.view();
+        let homes = view.homes(view.partition_of(key));
+        // A command moves only towards the first home, so it does not go in a circle. While
+        // replicas move, nodes differ on that order.
+        let is_later = homes.iter().skip(1).any(|home| Some(home.node) == view.me());
+        let is_settled = view.ring().record().resize.is_none();
+        if !is_later || !is_settled || mutant("command-is-not-passed-on") {
+            return false;
+        }
+        let (proposers, _) = self.proposers(key);
+        let Some(peer) = proposers[0].and_then(|node| view.peer(node)) else { return false };
+        let Some(rtt) = peer.steady_rtt() else { return false };
+        // The sender may have waited for that proposer already, so this wait is short.
+        let pong = peer.call(RequestHead { request_id: 0, ..head }, &Ping);
+        matches!(time::timeout_at(time::now() + 2 * rtt + PONG_MARGIN, pong).await, Ok(Ok(_)))
     }
 
     /// Completes when so many replicas of `key` have been silent that the others are no majority.
