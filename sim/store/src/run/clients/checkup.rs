@@ -20,6 +20,7 @@ use super::registers;
 use crate::events::{node, world};
 use crate::evidence::checkup::{Batch, Checkup, Handling, Readings, Work};
 use crate::machine::NodeNo;
+use crate::plan::ClusterPlan;
 use crate::run::cluster::encryption::client;
 use crate::run::cluster::{Cluster, add_machine};
 use crate::run::{budget, core};
@@ -39,9 +40,8 @@ const SINGLE_WRITES: usize = 3;
 /// A write turns to a fallback after 300 ms, so hints come this long after the load at the latest.
 const AFTERMATH: Duration = Duration::from_millis(400);
 
-/// The timeout for four round trips over the WAN. A write of a register takes up to three, and a
-/// request for which a proxy has to connect up to four.
-const WAN_TIMEOUT_MS: u64 = 2_000;
+/// The time of a batch beside its round trips over the WAN.
+const SERVICE_US: u64 = 200_000;
 
 /// A node that was slow is avoided for a minute at the most.
 const AVOIDED_NS: u64 = 60_000_000_000;
@@ -101,6 +101,34 @@ fn for_each_key(operation: &str, bucket: &str) -> Vec<Value> {
     (0..KEYS).map(|number| json!({operation: {"bucket": bucket, "key": name(number)}})).collect()
 }
 
+/// False if the round trips over the WAN that the manual gives for `work` at `node` can take longer
+/// than the nodes let a request take.
+fn has_time(plan: &ClusterPlan, node: NodeNo, work: Work) -> bool {
+    let Some(wan) = plan.links.across_datacenters else { return true };
+    let own = &plan.nodes[node.index()];
+    let is_near_data = plan
+        .nodes
+        .iter()
+        .any(|other| other.datacenter == own.datacenter && !other.proxy && !other.spare);
+    let mut trips = match work {
+        Work::RegisterDeletes => 3,
+        Work::Reads | Work::Writes if own.proxy && !is_near_data => 1,
+        Work::Reads | Work::Writes => return true,
+    };
+    if own.proxy {
+        // It may have to connect first.
+        trips += if plan.settings.tls { 3 } else { 2 };
+    }
+    SERVICE_US + 2 * trips * wan.delay_max_us <= 1_000 * budget::request_max_ms(plan)
+}
+
+/// The writes of a batch. One that overfills the memtables waits for flushes, whose time depends on
+/// the data.
+fn writes_max(plan: &ClusterPlan) -> usize {
+    let room = plan.settings.engine.map_or(u64::MAX, |engine| engine.memtable_bytes);
+    (room / KEY_BYTES).min(KEYS as u64) as usize
+}
+
 /// Runs the load once, from `machine`.
 async fn measure(cluster: &Arc<Cluster>, machine: MachineId) -> Readings {
     let cluster = Arc::clone(cluster);
@@ -142,29 +170,19 @@ struct Sent {
 impl Load<'_> {
     async fn run_at(&mut self, node: NodeNo) {
         let plan = Arc::clone(&self.cluster.plan);
-        let has_time = plan.links.across_datacenters.is_none()
-            || budget::request_max_ms(&plan) >= WAN_TIMEOUT_MS;
-        let own = &plan.nodes[node.index()];
-        let is_near_data = plan
-            .nodes
-            .iter()
-            .any(|other| other.datacenter == own.datacenter && !other.proxy && !other.spare);
-        if own.proxy && !is_near_data && !has_time {
+        if !has_time(&plan, node, Work::Reads) {
             return;
         }
         let reads = for_each_key("get", core::BUCKET);
         let found = self.send(Batch { node, work: Work::Reads }, reads).await;
-        // A batch that overfills the memtables waits for flushes, whose time depends on the data.
-        let room = plan.settings.engine.map_or(u64::MAX, |engine| engine.memtable_bytes);
-        let keys_max = usize::try_from(room / KEY_BYTES).unwrap_or(KEYS);
         let mut writes = Vec::new();
-        for (number, read) in found.iter().enumerate().take(keys_max) {
+        for (number, read) in found.iter().enumerate().take(writes_max(&plan)) {
             let mut put = json!({"bucket": core::BUCKET, "key": name(number), "value": 0});
             put["context"] = read["context"].clone();
             writes.push(json!({"put": put}));
         }
         self.send(Batch { node, work: Work::Writes }, writes).await;
-        if plan.registers.is_some() && has_time {
+        if plan.registers.is_some() && has_time(&plan, node, Work::RegisterDeletes) {
             // Unlike reads they go to a proposer, and they leave no value for other clients.
             let deletes = for_each_key("delete", registers::BUCKET);
             self.send(Batch { node, work: Work::RegisterDeletes }, deletes).await;
@@ -244,4 +262,47 @@ fn handlings(sent: &[Sent]) -> BTreeMap<Batch, Handling> {
         }
     });
     handlings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::Link;
+
+    #[test]
+    fn a_batch_is_left_out_only_if_its_round_trips_over_the_wan_outlast_the_timeout() {
+        let mut plan = ClusterPlan::draw(1);
+        plan.clients.clear();
+        plan.settings.request_timeout_ms = 560;
+        for (proxy, datacenter, tls, work, longest_us) in [
+            (false, 1, true, Work::RegisterDeletes, Some(60_000)),
+            (true, 1, false, Work::RegisterDeletes, Some(36_000)),
+            (true, 9, false, Work::Reads, Some(60_000)),
+            (true, 9, true, Work::Reads, Some(45_000)),
+            (true, 1, true, Work::Reads, None),
+            (false, 9, true, Work::Reads, None),
+        ] {
+            plan.nodes[1].proxy = proxy;
+            plan.nodes[1].datacenter = datacenter;
+            plan.settings.tls = tls;
+            let mut is_sent = |delay_max_us| {
+                let wan = Link { delay_max_us, ..plan.links.within_zone };
+                plan.links.across_datacenters = Some(wan);
+                has_time(&plan, NodeNo(2), work)
+            };
+            let delay_us = longest_us.unwrap_or(10_000_000);
+            assert!(is_sent(delay_us), "{work:?} at {delay_us}");
+            assert_eq!(is_sent(delay_us + 1), longest_us.is_none(), "{work:?} over {delay_us}");
+        }
+    }
+
+    #[test]
+    fn a_batch_has_all_its_writes_with_the_smallest_memtable_that_users_can_set() {
+        let has_engine = |plan: &ClusterPlan| plan.settings.engine.is_some();
+        let mut plan = (1..100).map(ClusterPlan::draw).find(has_engine).expect("such a seed");
+        for (bytes, expected) in [(1 << 30, KEYS), (4_096, KEYS), (4_095, KEYS - 1)] {
+            plan.settings.engine.as_mut().unwrap().memtable_bytes = bytes;
+            assert_eq!(writes_max(&plan), expected, "{bytes} bytes");
+        }
+    }
 }
