@@ -28,7 +28,7 @@ use super::Gossip;
 use crate::domain::event;
 use crate::runtime::{mutant, task, time};
 use crate::service::base::worker::{Status, Tasks, Worker};
-use crate::storage::Engine;
+use crate::storage::{Engine, RenewError};
 
 /// What a raise for a collection adds. Each start adds 1, so an older copy that is restarted many
 /// times before it meets another node still stays behind.
@@ -82,18 +82,24 @@ impl Generation {
     }
 
     /// Raises the generation now, and tells other members.
-    pub(crate) async fn raise_at_once(self: Arc<Self>) {
+    ///
+    /// # Errors
+    /// The generation is the old one.
+    pub(crate) async fn raise_at_once(self: Arc<Self>) -> Result<(), RenewError> {
         if mutant("hand-over-waits-for-gossip") {
-            return self.request_raise();
+            self.request_raise();
+            return Ok(());
         }
         // In a task, since the caller may be dropped at its deadline.
         let raised = task::spawn(async move {
-            self.raise(self.now() + LEAP).await;
+            self.raise(self.now() + LEAP).await?;
             self.gossip.announce().await;
+            Ok(())
         });
-        if !mutant("hand-over-outruns-its-generation") {
-            raised.await.ok();
+        if mutant("hand-over-outruns-its-generation") {
+            return Ok(());
         }
+        raised.await.unwrap_or(Err(RenewError::Closed))
     }
 
     /// Raises the generation on request, and once a period if anything was written. Never returns.
@@ -105,22 +111,21 @@ impl Generation {
             let written = self.engine.stats().records;
             if requested || written != records {
                 records = written;
-                self.raise(if requested { self.now() + LEAP } else { 0 }).await;
+                // No key is collected after a failure: the replica that waits for it asks again.
+                self.raise(if requested { self.now() + LEAP } else { 0 }).await.ok();
             }
             time::sleep(self.raise_every.min).await;
         }
     }
 
-    async fn raise(&self, past: u64) {
+    async fn raise(&self, past: u64) -> Result<(), RenewError> {
         let _raising = self.raising.lock().await;
-        match self.engine.raise_generation(past).await {
-            Ok(generation) => {
-                event::GenerationRaised { generation }.note();
-                self.gossip.raise_generation(generation);
-            }
-            // No key is collected meanwhile: the home replica that waits for the raise asks again.
-            Err(error) => tracing::warn!(%error, "cannot raise the folder's generation"),
-        }
+        let raised = self.engine.raise_generation(past).await;
+        let generation = raised
+            .inspect_err(|error| tracing::warn!(%error, "cannot raise the folder's generation"))?;
+        event::GenerationRaised { generation }.note();
+        self.gossip.raise_generation(generation);
+        Ok(())
     }
 }
 

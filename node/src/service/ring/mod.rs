@@ -129,12 +129,14 @@ impl RingKeeper {
     }
 
     /// Has disk images from before now recognized as older copies.
-    async fn outdate_images(&self) {
+    async fn outdate_images(&self) -> Result<(), Refusal> {
         if let Some(generation) = self.generation.get()
             && !mutant("hand-over-keeps-the-generation")
         {
-            generation.clone().raise_at_once().await;
+            let raised = generation.clone().raise_at_once().await;
+            raised.map_err(|error| Refusal::Storage { reason: error.to_string() })?;
         }
+        Ok(())
     }
 
     /// Takes a newer ring. Does nothing if this node has it, or a later one.
@@ -434,7 +436,8 @@ impl RingKeeper {
             return Err(cannot_write(error));
         }
         if verdicts.contains(&Verdict::Given) {
-            self.outdate_images().await;
+            // After a failure the hand-over stays open, as it does if this reply is lost.
+            self.outdate_images().await?;
         }
         for (want, verdict) in wants.iter().zip(&verdicts) {
             if *verdict == Verdict::Given {
@@ -462,7 +465,8 @@ impl RingKeeper {
             partitions.iter().any(|p| matches!(own.holding(*p).role, Role::HandingOver(_)));
         self.change(partitions, |_, holding| holding.release(token)).await?;
         if is_news && !mutant("older-image-resumes-a-hand-over") {
-            self.outdate_images().await;
+            // The replica has moved, whether this works or not.
+            self.outdate_images().await.ok();
         }
         Ok(())
     }
