@@ -8,7 +8,8 @@
 //!    that counts on it, though it had nothing else to write;
 //! 4. a vote for a ring without a sync since the question;
 //! 5. a batch in a new segment whose directory was not synced;
-//! 6. a replica that is handed over without a new ring file since the decision.
+//! 6. a replica that is handed over without a new ring file, or without a higher generation, since
+//!    the decision.
 //!
 //! **Excuses** for 3 a pause of the process. For 1, 2 and 4, any file counts as the one that should
 //! be synced, so this misses a bug while the node writes tables.
@@ -35,6 +36,8 @@ const SEGMENT: Check = Check::safety(Invariant::Durability, "sync-new-segment");
 const VOTE: Check = Check::safety(Invariant::Agreement, "sync-before-vote");
 /// A node syncs its ring file before it gives a replica away.
 const HAND_OVER: Check = Check::safety(Invariant::Agreement, "sync-before-hand-over");
+/// A node raises its generation before it gives a replica away, so older disk images are known.
+const OUTDATED: Check = Check::safety(Invariant::Agreement, "outdate-before-hand-over");
 
 /// The exemption for a batch that was durable before the start, or died with the process.
 const UNSEEN: &str = "batch-unseen";
@@ -76,6 +79,7 @@ pub(crate) fn check(evidence: &Evidence, process: &Process<'_>, found: &mut Ledg
 pub(crate) fn check_files(process: &[&Note], found: &mut Ledger) {
     let mut is_named = false;
     let mut unsaved = BTreeSet::new();
+    let mut unraised = BTreeSet::new();
     for note in process.iter().copied() {
         if let Noted::BatchBegun(_) | Noted::DirectorySynced = note.what {
             is_named = note.what == Noted::DirectorySynced;
@@ -84,11 +88,16 @@ pub(crate) fn check_files(process: &[&Note], found: &mut Ledger) {
             require(found, SEGMENT, is_named, note, words);
         } else if let Noted::HandOverBegun { partition, .. } = note.what {
             unsaved.insert(partition);
+            unraised.insert(partition);
+        } else if note.what == Noted::GenerationRaised {
+            unraised.clear();
         } else if note.what == Noted::Fact(Fact::RingFile) {
             unsaved.clear();
         } else if let Noted::HandedOver(partition) = note.what {
             let words = "handed a replica over, and did not save its ring file before";
             require(found, HAND_OVER, !unsaved.contains(&partition), note, words);
+            let words = "handed a replica over, and did not raise its generation before";
+            require(found, OUTDATED, !unraised.contains(&partition), note, words);
         }
     }
 }

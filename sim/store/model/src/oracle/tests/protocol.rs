@@ -269,6 +269,11 @@ fn events_come_in_order() {
             &[Noted::Fact(Fact::RingFile), HandOverBegun { partition: 1, root: 0 }, HandedOver(1)],
         ),
         (
+            "outdate-before-hand-over",
+            &[HandOverBegun { partition: 1, root: 0 }, Noted::GenerationRaised, HandedOver(1)],
+            &[Noted::GenerationRaised, HandOverBegun { partition: 1, root: 0 }, HandedOver(1)],
+        ),
+        (
             "writes-since-damage",
             &[damaged, compared, KeptWriteDropped(4)],
             &[damaged, compared, KeptWriteDropped(5)],
