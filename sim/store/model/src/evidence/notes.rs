@@ -90,6 +90,8 @@ pub enum Noted {
     HandOverBegun { partition: u64, root: u64 },
     /// It tells the receiver so.
     HandedOver(u64),
+    /// It took replicas that no node holds, such as those of a removed node.
+    OrphansTaken,
     /// It stored a higher generation of its directory.
     GenerationRaised,
     /// It found that its old directory has data of this partition, whose replica is elsewhere.

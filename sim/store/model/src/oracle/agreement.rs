@@ -12,6 +12,7 @@
 //!
 //! Exemption `older-image`: The node runs on a disk image from before the replica moved. It
 //! serves that until it meets an intact node, so for at most 15 s without a fault of either holder.
+//! Then it withdraws from all its replicas, and `hand-off-before-delete` judges their removal.
 //!
 //! Exemption `ring-unheard`: A node acts on an old ring, and must let go later. It runs on an
 //! unrecognized disk image, its cluster was founded again, or it is of the last release. It has
@@ -36,7 +37,7 @@ use super::knowledge::old_ring::{LEARNED_NS, is_unaware, was_calm};
 use super::steps::first_of;
 use crate::evidence::Concern;
 use crate::evidence::Evidence;
-use crate::evidence::{Cleared, Health, Held, Listed, Membership, RingTaken, Rings, View};
+use crate::evidence::{Cleared, Health, Held, Listed, Membership, Noted, RingTaken, Rings, View};
 use crate::oracle::{Check, Invariant, Ledger};
 
 /// After healing, each node has the same members and ring as the others.
@@ -199,9 +200,13 @@ fn cleared_early(evidence: &Evidence, found: &mut Ledger) {
         let next = held.clone().find(|next| {
             next.replica == own.replica && next.node != *node && next.from_ns >= given_ns
         });
+        let has_withdrawn = evidence.notes.iter().any(|note| {
+            (note.node, note.what) == (*node, Noted::FoundOld)
+                && (own.from_ns..=given_ns).contains(&note.at_ns)
+        });
         let why = first_of([
             (is_removed(rings, own), "removed-node"),
-            (is_from_image(evidence, own), "older-image"),
+            (is_from_image(evidence, own) || has_withdrawn, "older-image"),
             (is_from_old_ring(evidence, own), "ring-unheard"),
             ([given_ns, *at_ns].iter().any(|ns| is_retired(evidence, own, *ns)), "replica-retired"),
         ]);

@@ -8,7 +8,7 @@
 //!
 //! Exemption `unverified`: An unverified copy waits for a datacenter outside the core. A read is
 //! also exempt if the core has no other replica. A register is exempt if a core node has lost data,
-//! or lacks its first votes, which take all replicas.
+//! or still lacks its first votes or those of a removed node. They take all other replicas.
 //!
 //! Exemption `limit-reached`: A node refused a call or a hint at a limit that the plan lowers, or
 //! this very hint reached `hints.age_s`.
@@ -157,7 +157,9 @@ fn exemption(evidence: &Evidence, core: &Core, wait: &Wait, to_ns: u64) -> Optio
             let losses = [Effect::RolledBack, Effect::SilentLoss, Effect::Damaged]
                 .map(|what| what.on(*node));
             let votes = Noted::Register(RegisterStep::VotesStored { missing: 0 });
-            let mut earlier = evidence.notes.iter().take_while(|note| note.at_ns < wait.from_ns);
+            let earlier = evidence.notes.iter().take_while(|note| note.at_ns < wait.from_ns);
+            let own = earlier.filter(|note| note.node == *node).map(|note| note.what);
+            let latest = own.filter(|what| [votes, Noted::OrphansTaken].contains(what)).last();
             let is_founder = evidence
                 .network
                 .layout
@@ -165,7 +167,7 @@ fn exemption(evidence: &Evidence, core: &Core, wait: &Wait, to_ns: u64) -> Optio
                 .map(|all| &all.nodes[node.index()])
                 .is_some_and(|plan| !plan.proxy && !plan.spare);
             evidence.disturbances.iter().any(|d| losses.contains(&d.fault))
-                || is_founder && !earlier.any(|note| (note.node, note.what) == (*node, votes))
+                || latest.map_or(is_founder, |what| what == Noted::OrphansTaken)
         });
     wait.obstacle.or(first_of([
         (is_dropped, "removed-node"),

@@ -171,6 +171,7 @@ impl Reader {
             node::RootGiven { partition, root } => {
                 Noted::HandOverBegun { partition: partition.into(), root: root.0 }
             },
+            node::OrphansTaken => Noted::OrphansTaken,
             node::GenerationRaised => Noted::GenerationRaised,
             node::ReplicaGiven { partition } => Noted::HandedOver(partition.into()),
             node::ReplicaOutdated { partition } => Noted::Outdated(partition.into()),

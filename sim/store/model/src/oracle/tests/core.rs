@@ -137,6 +137,22 @@ fn a_register_needs_replicas_that_have_got_their_first_votes() {
 }
 
 #[test]
+fn a_register_needs_the_votes_of_a_removed_node_to_be_recovered() {
+    for (taker, recovered_ms, missing, expected) in [
+        (2, 8_999, 0, "violation"),
+        (2, 9_000, 0, "unverified"),
+        (2, 8_999, 1, "unverified"),
+        (3, 9_000, 0, "violation"),
+    ] {
+        let mut run = waiting(Awaited::Vote, 9_501);
+        let recovered = Noted::Register(RegisterStep::VotesStored { missing });
+        run.notes.push(note(1_000, taker, Noted::OrphansTaken));
+        run.notes.push(note(recovered_ms, taker, recovered));
+        assert_eq!(verdict(&run, "core-serves"), expected, "n{taker} at {recovered_ms}");
+    }
+}
+
+#[test]
 fn heartbeats_that_came_over_the_wan_have_the_widest_bound() {
     for (cut_from, to_ms, expected) in
         [(&[1][..], 1_800, "ok"), (&[1], 1_799, "violation"), (&[1, 4], 1_800, "violation")]
