@@ -115,6 +115,14 @@ fn is_from_image(evidence: &Evidence, held: &Held) -> bool {
     images.any(|image| moves_ns.clone().any(|ns| image.overlaps(ns, ns))) && lets_go(evidence, held)
 }
 
+/// True if the node runs on a disk image, and `held` ends because it has found that out.
+fn has_withdrawn(evidence: &Evidence, held: &Held) -> bool {
+    let span = held.from_ns..=held.to_ns.unwrap_or(0);
+    let mut own = evidence.notes.iter().filter(|note| note.node == held.node);
+    evidence.replacements(held.node).any(|d| d.start_ns > 0 && d.end_ns <= held.from_ns)
+        && own.any(|note| note.what == Noted::FoundOld && span.contains(&note.at_ns))
+}
+
 /// True if the node took this replica while it could not know of the present ring, and has let go.
 fn is_from_old_ring(evidence: &Evidence, held: &Held) -> bool {
     // A replica of the first ring counts from the start of the process, which first listens.
@@ -200,13 +208,9 @@ fn cleared_early(evidence: &Evidence, found: &mut Ledger) {
         let next = held.clone().find(|next| {
             next.replica == own.replica && next.node != *node && next.from_ns >= given_ns
         });
-        let has_withdrawn = evidence.notes.iter().any(|note| {
-            (note.node, note.what) == (*node, Noted::FoundOld)
-                && (own.from_ns..=given_ns).contains(&note.at_ns)
-        });
         let why = first_of([
             (is_removed(rings, own), "removed-node"),
-            (is_from_image(evidence, own) || has_withdrawn, "older-image"),
+            (is_from_image(evidence, own) || has_withdrawn(evidence, own), "older-image"),
             (is_from_old_ring(evidence, own), "ring-unheard"),
             ([given_ns, *at_ns].iter().any(|ns| is_retired(evidence, own, *ns)), "replica-retired"),
         ]);

@@ -102,18 +102,20 @@ fn a_hand_over_binds_only_the_directory_that_began_it() {
 }
 
 #[test]
-fn a_replica_is_not_given_away_if_its_holder_finds_its_directory_old() {
-    for (finder, at_ms, expected) in [
-        (1, 60, "older-image"),
-        (1, 100, "older-image"),
-        (1, 59, "violation"),
-        (1, 101, "violation"),
-        (2, 80, "violation"),
+fn a_replica_is_not_given_away_if_its_holder_finds_that_it_runs_on_an_image() {
+    for (restored, finder, at_ms, expected) in [
+        (1, 1, 60, "older-image"),
+        (1, 1, 100, "older-image"),
+        (1, 1, 59, "violation"),
+        (1, 1, 101, "violation"),
+        (1, 2, 80, "violation"),
+        (2, 1, 80, "violation"),
     ] {
         let mut run = changed("", &[]);
         run.rings.held = vec![Held { is_given: true, ..held(1, 60, Some(100)) }];
         run.rings.cleared = vec![Cleared { partition: 0, node: NodeNo(1), at_ns: 300 * MS }];
         run.notes = vec![Note { at_ns: at_ms * MS, node: NodeNo(finder), what: Noted::FoundOld }];
+        run.disturbances = vec![during(10, 20, Effect::RolledBack.on(node(restored)))];
         assert_eq!(verdict(&run, "hand-over-before-delete"), expected, "n{finder} at {at_ms}");
     }
 }
