@@ -248,7 +248,7 @@ fn events_come_in_order() {
     let logged = |batch| Noted::HintLogged { hint: 1, batch };
     let (damaged, compared) =
         (Noted::Damaged { first: 0, last: 9 }, Noted::Compared { first: 0, last: 4 });
-    let cases: [(&str, &[Noted], &[Noted]); 8] = [
+    let cases: [(&str, &[Noted], &[Noted]); 9] = [
         ("unique-dot", &[minted(1, true), minted(2, true)], &[minted(1, true); 2]),
         ("new-write-wins", &[minted(1, true)], &[minted(1, false)]),
         ("distinct-digests", &[digest(1, 1); 2], &[digest(1, 1), digest(1, 2)]),
