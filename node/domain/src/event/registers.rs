@@ -11,12 +11,14 @@ events! {
     OwnWriteFound { key: Token } "finds that its earlier proposal for {key} was chosen";
     ProposerGivenUp { key: Token } "gives up on a silent proposer of {key}";
     ProposerPassedOver { key: Token } "skips a proposer of {key} that does not respond";
-    ProposerPreferred { key: Token } "passes a command for {key} on to an earlier proposer";
     ProposerSlow { key: Token } "finds the proposer of {key} slow";
     RegisterUnsettled { key: Token } "needs a full round to read {key}";
     RoundRepeated { key: Token } "repeats a round for {key} under a new ring";
     VotesRecovered { partitions: u64, missing: usize }
         "recovered the votes of {partitions} partitions";
+
+    [Counted]
+    ProposerPreferred { key: Token } "passes a command for {key} on to an earlier proposer";
 
     [Step]
     HelpersCounted { helpers: u32 } "has copied lost votes from replicas: {helpers}";
