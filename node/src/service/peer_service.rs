@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::sync::Semaphore;
@@ -112,11 +111,7 @@ impl Handler for PeerService {
     }
 
     fn status(&self) -> NodeStatus {
-        let mut onward_lag = Duration::ZERO;
-        // Only the choice of a proposer needs it.
-        if self.replica.has_registers() {
-            onward_lag = self.coordinator.cluster().view().onward_lag();
-        }
+        let onward_lag = self.coordinator.cluster().view().onward_lag();
         NodeStatus {
             wall_ms: time::wall_clock_ms(),
             highest_stamp_ms: self.replica.highest_stamp_ms(),

@@ -77,7 +77,10 @@ impl View {
         }
         let now = time::now();
         let latency = |node: NodeIndex| self.links[usize::from(node.0)].latency(kind);
-        let is_sick = |node| self.has_stalled_disk(node) || self.lags(node);
+        let is_sick = |node| match kind {
+            CallKind::Read => self.has_stalled_disk(node) || self.lags(node),
+            CallKind::Write => self.coordinates_slowly(node),
+        };
         let peers = nodes.filter(|node| Some(*node) != self.me() && self.is_live(*node));
         let distances = peers.clone().filter_map(|node| self.peer(node)).map(Peer::least_rtt);
         let noise = kind.noise(|| distances.max().unwrap_or_default());
@@ -99,13 +102,13 @@ impl View {
     }
 
     /// True if the pings of `node` have become slow, unlike those of others.
-    pub(in crate::service) fn lags(&self, node: NodeIndex) -> bool {
+    fn lags(&self, node: NodeIndex) -> bool {
         self.stands_out_by(node, Peer::lag)
     }
 
     /// True if `node` says that most of its links have become slow, unlike others. The link to this
     /// node need not be one of them.
-    pub(in crate::service) fn lags_onward(&self, node: NodeIndex) -> bool {
+    fn lags_onward(&self, node: NodeIndex) -> bool {
         self.stands_out_by(node, Peer::onward_lag) && !mutant("lagging-proposer-keeps-its-keys")
     }
 
@@ -113,6 +116,12 @@ impl View {
     pub(in crate::service) fn onward_lag(&self) -> Duration {
         let peers = self.me().into_iter().flat_map(|me| self.storage_peers_near(me));
         lag_of_most(peers.map(Peer::lag).collect())
+    }
+
+    /// True if `node` is likely to gather the acks of other replicas much later than they would.
+    /// This holds without a measured call, so also for requests that wait for every replica.
+    pub(in crate::service) fn coordinates_slowly(&self, node: NodeIndex) -> bool {
+        self.has_stalled_disk(node) || self.lags(node) || self.lags_onward(node)
     }
 
     /// True if `node` is likely to ack a copy or a hint much later than others.
