@@ -180,8 +180,10 @@ pub struct Machine {
     recent_pauses: u32,
     /// Rounds so far. Pings raise the heartbeat too, so that would skip some numbers.
     rounds: u64,
-    /// The rounds in which the own record still goes with each summary, since it has changed.
-    record_rounds: u32,
+    /// The own incarnation in the last round as a member.
+    gossiped_incarnation: u64,
+    /// The last one of those for which a member of this datacenter has answered.
+    answered_incarnation: u64,
     /// The storage nodes that had no record when the ring last changed, and since when.
     unheard: BTreeMap<u64, (MemberInfo, Instant)>,
     /// Says whether a helper pings a member that is not silent.
@@ -235,7 +237,8 @@ impl Machine {
             resumed_at: now,
             recent_pauses: 0,
             rounds: 0,
-            record_rounds: 0,
+            gossiped_incarnation: 0,
+            answered_incarnation: 0,
             unheard: BTreeMap::new(),
             pings_needlessly: None,
             counters: Counters::default(),
@@ -506,7 +509,6 @@ impl Machine {
     fn raise_incarnation_above(&mut self, other: u64) {
         let incarnation = self.own.version.incarnation.max(other).saturating_add(1);
         self.own.version.incarnation = incarnation.min(INCARNATION_MAX);
-        self.record_rounds = round::RECORD_ROUNDS;
     }
 
     /// Notes a pause that `now` has not counted. The others get a heartbeat at once, and suspicions

@@ -39,8 +39,6 @@ const FRAME_BYTES: usize = 40;
 /// members each round. Else 1,000 nodes that start at once need 20 s to know each other, since the
 /// last gaps are found by luck alone.
 const LEARNING_INTERVALS: u32 = 4;
-/// For this many rounds after it has raised its incarnation, a member offers its record.
-pub(super) const RECORD_ROUNDS: u32 = 4;
 /// Seeds that a node asks at once while it joins.
 const SEEDS_ASKED: usize = 16;
 /// One of the members that are down or stopped gets a summary at least once in so many rounds.
@@ -118,8 +116,8 @@ impl Machine {
             summaries.extend(self.summaries_of_all(rng));
         }
         partners.extend(self.rival_to_ask(now));
-        let mut messages: Vec<Message> = summaries.into_iter().map(Message::Summary).collect();
-        messages.extend(self.changed_record());
+        self.offer_record(&partners, out);
+        let messages: Vec<Message> = summaries.into_iter().map(Message::Summary).collect();
         for to in partners {
             messages.iter().for_each(|message| self.send(to, message, out));
         }
@@ -127,17 +125,25 @@ impl Machine {
         self.round_due = now + self.options.interval.mul_f64(rng.random_range(0.95..1.05));
     }
 
-    /// The own record, if it has just changed and there are several datacenters.
+    /// Sends the own record to the `partners` in this datacenter, until one of them has answered.
     ///
-    /// Heartbeats of a new incarnation count once its record has come. If this member does not hear
-    /// its neighbors ask for that, it would reach them over the WAN, perhaps after its death.
-    fn changed_record(&mut self) -> Option<Message> {
-        self.record_rounds = self.record_rounds.checked_sub(1)?;
-        if !self.members.values().any(|entry| entry.is_far) || mutant("record-waits-to-be-asked") {
-            return None;
+    /// Heartbeats of a new incarnation count once its record has come. A member that does not hear
+    /// its neighbors cannot be asked for it. It would reach them late, perhaps after its death.
+    fn offer_record(&mut self, partners: &[SocketAddr], out: &mut Effects) {
+        if !self.is_member() || mutant("record-waits-to-be-asked") {
+            return;
         }
-        let record = self.record_to_send(self.own_hash)?.clone();
-        Some(Message::News(News { records: vec![record], ..News::default() }))
+        self.gossiped_incarnation = self.own.version.incarnation;
+        if self.answered_incarnation == self.gossiped_incarnation {
+            return;
+        }
+        let news = Message::News(News { records: vec![self.own.clone()], ..News::default() });
+        let neighbors = self.members.values().filter(|entry| !entry.is_far);
+        let addresses = neighbors.map(|entry| entry.record.info.gossip);
+        let receivers: Vec<SocketAddr> = addresses.filter(|to| partners.contains(to)).collect();
+        for to in receivers {
+            self.send(to, &news, out);
+        }
     }
 
     /// Chooses who gets a summary: `fanout` members of the own datacenter that may be alive, in
@@ -505,6 +511,9 @@ impl Machine {
         }
         self.receive_suspicions(news.suspicions, now, out);
         if news.is_answer && sender.header.announced {
+            if self.members.get(sender.header.sender).is_some_and(|entry| !entry.is_far) {
+                self.answered_incarnation = self.gossiped_incarnation;
+            }
             self.own_name.note_answer();
             self.try_to_join(now, out);
         }
