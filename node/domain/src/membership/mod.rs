@@ -434,7 +434,7 @@ impl Machine {
             Message::Notice(notice) => self.note_configured(&header, notice.configured()),
             Message::Ping { origin } => self.receive_ping(origin, from, out),
             Message::Pong { origin, target, version } => {
-                self.receive_pong(origin, target, version, now, out);
+                self.receive_pong(from, origin, target, version, now, out);
             }
             Message::PingRequest { target } => {
                 self.receive_ping_request(header.sender, target, out);

@@ -18,9 +18,9 @@ use std::net::SocketAddr;
 use rand::Rng;
 
 use super::members::Slot;
-use super::round::Source;
+use super::round::{Compared, Source};
 use super::types::{Effects, Health};
-use super::wire::{Message, Version};
+use super::wire::{Message, News, Version};
 use super::{Machine, SPREAD_MAX, sample};
 use crate::event::{self, Member};
 use starling_runtime::mutant;
@@ -258,9 +258,11 @@ impl Machine {
         }
     }
 
-    /// Takes the answer of `target`, and passes it on to `origin` if that is another member.
+    /// Takes the answer of `target` that has come `from` it or from a helper, and passes it on to
+    /// `origin` if that is another member.
     pub(super) fn receive_pong(
         &mut self,
+        from: SocketAddr,
         origin: u64,
         target: u64,
         version: Version,
@@ -270,7 +272,12 @@ impl Machine {
         self.postpone_placeholder(target, now);
         let is_down = || self.members.get(target).is_some_and(|entry| entry.health == Health::Down);
         if !(mutant("hearsay-revives-no-member") && is_down()) {
-            self.receive_version(target, version, Source::Itself, now, out);
+            let compared = self.receive_version(target, version, Source::Itself, now, out);
+            // A new incarnation counts only with its record, and gossip may bring that too late.
+            if matches!(compared, Compared::RecordMissing) && !mutant("pong-waits-for-its-record") {
+                let question = News { wanted: vec![target], ..News::default() };
+                self.send(from, &Message::News(question), out);
+            }
         }
         if event::ARE_READ
             && origin == self.own_hash

@@ -344,6 +344,7 @@ const MEMBERSHIP: &[Bug] = &[
         "a dead node's last heartbeat comes late, and marks it up",
     ),
     ("record-waits-to-be-asked", "a deaf node's new record reaches its neighbors over the WAN"),
+    ("pong-waits-for-its-record", "a remote node that answers pings is marked unreachable"),
     ("no-member-helps-to-ping", "a silent member is not pinged through others"),
     ("own-pause-is-not-noticed", "after a pause, a node blames the others for the silence"),
     ("old-goodbye-stops-the-new-process", "a late goodbye counts for the member's next process"),
@@ -666,7 +667,7 @@ pub(super) const LOAD: &[Bug] = &[
     ("fallback-hint-blocks-its-partition", "a hint for a full node holds up all keys beside it"),
     ("rewrites-take-the-working-space", "promises and renewals take the room of compaction"),
     ("lost-log-takes-writes", "a node goes on to ack writes after its log was removed"),
-    ("lagging-proposer-keeps-its-keys", "a proxy ignores a proposer's slow links to its replicas"),
+    ("lagging-proposer-keeps-its-keys", "a proxy ignores slow links between a key's replicas"),
     ("coordinator-is-blamed-for-a-replica", "a wait for all replicas marks a coordinator as slow"),
     ("slow-node-keeps-its-place", "reads and forwarded writes go to a slow node as to any other"),
 ];

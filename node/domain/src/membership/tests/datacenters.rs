@@ -1,7 +1,8 @@
 //! Slow links between datacenters make no member down, and a dead link makes it unreachable.
 
-use super::net::{Net, address, info};
-use crate::membership::{Health, MemberInfo};
+use super::net::{Net, WALL_MS, address, info};
+use crate::membership::wire::Message;
+use crate::membership::{Health, JoinState, MemberInfo};
 
 /// Starts `near` nodes in datacenter "here" and then `far` nodes in "there", with slow links
 /// between them that lose one datagram of fifty. Returns when all know each other.
@@ -95,6 +96,43 @@ fn neighbors_get_the_new_record_of_a_deaf_member_with_its_next_round() {
             assert!(has_it, "node {neighbor}, seed {seed}");
         }
     }
+}
+
+#[test]
+fn neighbors_get_the_record_of_a_deaf_member_that_has_restarted() {
+    for seed in 0..10 {
+        let mut net = two_datacenters(3, 3, seed);
+        let known = net.nodes[5].machine.members.values();
+        let remembered = known.map(|entry| entry.record.info.clone()).collect();
+        let own = MemberInfo { datacenter: "there".into(), generation: 2, ..info(5, 5, 99) };
+        let slot = net.start_with(own, WALL_MS + net.now_ms(), vec![address(0)], remembered);
+        net.cuts.extend([(3, slot), (4, slot)]);
+        for _ in 0..100 {
+            if net.join_state(slot) != JoinState::Member {
+                net.run_ms(100);
+            }
+        }
+        net.run_ms(1_200);
+        for neighbor in [3, 4] {
+            let members = &net.nodes[neighbor].machine.members;
+            let has_it = members.values().any(|entry| entry.record.info.process == 99);
+            assert!(has_it, "node {neighbor}, seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn the_pong_of_a_new_incarnation_brings_its_record() {
+    let mut net = two_datacenters(3, 3, 0);
+    net.call(3, |machine, _, _| machine.raise_generation(77));
+    // No other member can pass the record on.
+    net.cuts.extend([(4, 0), (5, 0), (1, 0), (2, 0)]);
+    net.call(0, |machine, _, out| {
+        machine.send(address(3), &Message::Ping { origin: machine.own_hash }, out);
+    });
+    net.run_ms(1_100);
+    let members = &net.nodes[0].machine.members;
+    assert!(members.values().any(|entry| entry.record.info.generation == 77));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use rand::RngExt as _;
 
-use super::net::{Net, info};
+use super::net::{Net, address, info};
 use crate::membership::{Event, Health, Rule};
 use crate::ring::Member;
 
@@ -214,7 +214,8 @@ fn a_storage_node_that_only_the_ring_knows_is_found_down() {
     }
     net.call(0, |machine, now, out| {
         let target = crate::membership::hash_of(&owner.name);
-        machine.receive_pong(machine.own_hash, target, Default::default(), now, out);
+        let own = machine.own_hash;
+        machine.receive_pong(address(1), own, target, Default::default(), now, out);
     });
     assert_eq!(net.health(0, 2), Health::Unknown);
     net.run_ms(9_000);
