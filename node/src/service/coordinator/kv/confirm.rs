@@ -1,4 +1,4 @@
-//! Confirms the ring before a strict read that needs only one reply.
+//! Confirms the ring during a strict read that needs only one reply.
 //!
 //! A node that was removed while paused or cut off still serves its replicas, and misses writes
 //! with `w=all`. A read of two replicas notices that, since the other one refuses its old
@@ -10,12 +10,14 @@
 //! read at n1 ─▶ n2 accepts the old fence ─▶ n4 had acked nothing when the read began
 //! ```
 //!
-//! `ring::fencing` keeps the order of the first line. Unlike a lease, this needs no clock.
+//! `ring::fencing` keeps the order of the first line. Unlike a lease, this needs no clock. The
+//! witness and the replica are asked at once, and both again if the fence changes meanwhile.
 //!
 //! Not covered: nodes that are removed together and still reach each other, and the cases of
 //! [`can_be_removed_unnoticed`].
 
 use futures_util::StreamExt;
+use futures_util::future::try_join;
 use futures_util::stream::FuturesUnordered;
 
 use crate::domain::key::{Key, Token};
@@ -33,7 +35,7 @@ const CONFIRMATIONS: u8 = 2;
 
 impl Coordinator {
     /// Returns once a read at `level` cannot rest on a removed node alone. `token`: what it reads;
-    /// `None`: several partitions.
+    /// `None`: several partitions. Run it beside the read, and both [fenced](Self::fenced).
     pub(in crate::service::coordinator) async fn confirm_ring(
         &self,
         head: RequestHead,
@@ -41,17 +43,37 @@ impl Coordinator {
         level: Level,
     ) -> Result<(), Refusal> {
         let view = self.cluster.view();
+        if !self.needs_witness(&view, token, level) {
+            return Ok(());
+        }
+        Box::pin(self.gather_witnesses(head, &view)).await
+    }
+
+    /// Calls `read`, which reads several partitions at `level`, and confirms the ring meanwhile.
+    pub(in crate::service::coordinator) async fn confirmed<T, F>(
+        &self,
+        head: RequestHead,
+        level: Level,
+        read: impl Fn() -> F,
+    ) -> Result<T, Refusal>
+    where
+        F: Future<Output = Result<T, Refusal>>,
+    {
+        // Without a witness, a new fence repeats only the reads of the partitions under way.
+        if !self.needs_witness(&self.cluster.view(), None, level) {
+            return read().await;
+        }
+        let both = || try_join(self.confirm_ring(head, None, level), read());
+        let ((), found) = self.fenced(both).await?;
+        Ok(found)
+    }
+
+    fn needs_witness(&self, view: &View, token: Option<Token>, level: Level) -> bool {
         let needs = view.ring().record().read_needs(level, view.datacenter());
         let is_remote = |token| self.own_replica(token).is_none();
         let has_two_nodes = quorum::required(&needs) >= CONFIRMATIONS
             || view.is_owner() && token.is_some_and(is_remote);
-        if has_two_nodes
-            || !can_be_removed_unnoticed(&view)
-            || mutant("lone-reply-needs-no-witness")
-        {
-            return Ok(());
-        }
-        Box::pin(self.gather_witnesses(head, &view)).await
+        !has_two_nodes && can_be_removed_unnoticed(view) && !mutant("lone-reply-needs-no-witness")
     }
 
     /// Asks as few witnesses as needed, and twice as many more each time they are slow.

@@ -62,18 +62,32 @@ impl Coordinator {
         &self,
         head: RequestHead,
         (bucket, prefix, from): (&str, &str, Cursor),
-        (entries_max, bytes_left): (usize, usize),
+        (entries, bytes): (usize, usize),
         (level, counted): (Level, Counted),
     ) -> Result<MergedPage, Refusal> {
         self.metrics.listings.increment();
         let policy = self.replica.policies().enter(bucket)?;
-        self.confirm_ring(head, None, level).await?;
+        let page_from =
+            || self.page_from(head, (bucket, prefix, &from), (entries, bytes), (level, counted));
+        let page = self.confirmed(head, level, page_from).await?;
+        self.replica.policies().confirm(bucket, policy)?;
+        Ok(page)
+    }
+
+    /// Fills one page, partition by partition.
+    async fn page_from(
+        &self,
+        head: RequestHead,
+        (bucket, prefix, from): (&str, &str, &Cursor),
+        (entries_max, bytes_left): (usize, usize),
+        (level, counted): (Level, Counted),
+    ) -> Result<MergedPage, Refusal> {
         let stop_at = time::now() + PAGE_TIME;
         let next = from.clone().skip_to(prefix);
         let mut page =
             Filling { bucket, prefix, entries: Vec::new(), entries_max, bytes_left, next };
         // The client must get further, or it would ask for the same page for ever.
-        let has_moved = |page: &Filling<'_>| page.shown_next().is_none_or(|next| next > from);
+        let has_moved = |page: &Filling<'_>| page.shown_next().is_none_or(|next| next > *from);
         let mut window = 1;
         while !page.is_full() && (time::now() < stop_at || !has_moved(&page)) {
             window = match self.fill(head, &mut page, window, (level, counted)).await {
@@ -82,7 +96,6 @@ impl Coordinator {
                 Err(refusal) => return Err(refusal),
             };
         }
-        self.replica.policies().confirm(bucket, policy)?;
         Ok(MergedPage { next: page.shown_next(), entries: page.entries })
     }
 

@@ -91,8 +91,16 @@ impl Coordinator {
         scope: &Scope<'_>,
         level: Level,
     ) -> Result<BTreeMap<String, Totals>, Refusal> {
+        self.confirmed(head, level, || self.count_once(head, scope, level)).await
+    }
+
+    async fn count_once(
+        self: &Arc<Self>,
+        head: RequestHead,
+        scope: &Scope<'_>,
+        level: Level,
+    ) -> Result<BTreeMap<String, Totals>, Refusal> {
         let view = self.cluster.view();
-        self.confirm_ring(head, None, level).await?;
         let hurry_at = time::now() + head.deadline.since(time::now()) / 2;
         let (found, listings) = (Mutex::default(), Semaphore::new(WINDOW_MAX));
         let mut registers = self.linearizable_buckets();
