@@ -244,6 +244,12 @@ impl Pacer {
         self.failures = self.failures.saturating_add(1);
     }
 
+    /// Ends a pause, since its cause may be gone. The next one is the shortest again.
+    pub(crate) fn forget_failures(&mut self) {
+        self.failures = 0;
+        self.resume_at = None;
+    }
+
     /// Current delivery rate, in hints a second.
     pub fn rate_per_s(&self, now: Instant) -> f64 {
         self.rate.per_s(now)

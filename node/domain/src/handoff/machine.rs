@@ -77,6 +77,17 @@ impl Machine {
         self.has_changed = true;
     }
 
+    /// Ends all pauses. An owner may take under a new ring what it has refused before: the ring may
+    /// have admitted its directory, or given it the replica.
+    pub fn note_new_ring(&mut self) {
+        if mutant("new-ring-ends-no-pause") {
+            return;
+        }
+        for session in self.sessions.values_mut() {
+            session.pacer.forget_failures();
+        }
+    }
+
     /// Sends a hint again at once, after a recipient has said that its replica has moved. A holder
     /// learns that for one partition at a time, so it must not pause for each. Returns the delivery
     /// if it has failed instead.

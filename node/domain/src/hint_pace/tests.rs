@@ -184,6 +184,21 @@ fn pauses_double_up_to_a_limit_until_a_delivery() {
 }
 
 #[test]
+fn forgotten_failures_end_the_pause_and_shorten_the_next() {
+    let mut pacer = Pacer::new(Limits::default());
+    for now in [at(0), at(100), at(300)] {
+        let sent = pacer.sent(now);
+        pacer.failed(now, sent);
+    }
+    let now = at(301);
+    assert!(!pacer.may_send(now));
+    pacer.forget_failures();
+    let sent = pacer.sent(now);
+    pacer.failed(now, sent);
+    assert_eq!(pacer.paused_until(now), Some(now + ms(100)));
+}
+
+#[test]
 fn pauses_begin_anew_after_a_long_break() {
     let mut pacer = Pacer::new(Limits::default());
     let mut now = at(0);

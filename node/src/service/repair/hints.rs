@@ -73,6 +73,11 @@ pub trait Owners: Send + Sync + 'static {
     /// The home replicas that the key has now, up or down.
     fn homes(&self, key: &Key) -> Vec<Home>;
 
+    /// The number of this node's ring.
+    fn ring(&self) -> RingNumber {
+        RingNumber::default()
+    }
+
     /// True while N changes. The home replicas of a key may then be about to give their copies up.
     fn is_resizing(&self) -> bool {
         false

@@ -212,6 +212,7 @@ const HINTS: &[Bug] = &[
         "leaving-node-asks-no-other-datacenter",
         "the last live node of a datacenter drops hints while it leaves",
     ),
+    ("new-ring-ends-no-pause", "hints wait for 5 s although their owner has just been admitted"),
     ("moved-replica-pauses-hints", "delivery backs off for each partition whose replica has moved"),
     ("datacenter-keeps-a-hint-for-itself", "a remote proxy's hint waits until all replicas are up"),
     ("hint-is-acked-before-its-sync", "a hint is acked before it is synced"),

@@ -90,6 +90,7 @@ impl Task {
         let mut machine = Machine::new(self.options, self.started_at);
         let owners = self.owners.clone();
         let mut changed = owners.changed();
+        let mut ring = owners.ring();
         loop {
             let wake_at = machine.tick(&mut self, time::now());
             if let Some(progress) = machine.take_progress() {
@@ -107,6 +108,11 @@ impl Task {
                 () = &mut changed => {
                     changed = owners.changed();
                     machine.note_change();
+                    let newest = owners.ring();
+                    if newest != ring {
+                        ring = newest;
+                        machine.note_new_ring();
+                    }
                 }
                 () = time::sleep_until(wake_at) => {}
             }

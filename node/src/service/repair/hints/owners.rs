@@ -62,6 +62,10 @@ impl Owners for Cluster {
         homes
     }
 
+    fn ring(&self) -> RingNumber {
+        self.view().ring().number()
+    }
+
     fn is_resizing(&self) -> bool {
         self.view().ring().record().resize.is_some()
     }
