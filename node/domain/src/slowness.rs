@@ -155,9 +155,11 @@ impl Latency {
             (before * (GAIN - 1) + took) / GAIN
         };
         self.average = Some(average);
-        // A quick call must not prolong what a slow one has left in the average.
-        let is_exact = has_succeeded && !mutant("quick-call-prolongs-slowness");
-        let evidence = if is_exact { took } else { took.max(average) };
+        // A quick call must not prolong what a slow one has left in the average, nor must a hedged
+        // one that was dropped. Only a failed retry does, or each call would be the next retry.
+        let is_failed_retry = is_retried && !has_succeeded;
+        let is_prolonged = is_failed_retry || mutant("quick-call-prolongs-slowness");
+        let evidence = if is_prolonged { took.max(average) } else { took };
         let lifetime = (evidence * VALID_FACTOR).clamp(VALID_MIN, VALID_MAX);
         self.valid_until = self.valid_until.max(now + lifetime);
     }
@@ -225,6 +227,7 @@ mod tests {
         let mut latency = Latency::default();
         call(&mut latency, 0, 80_000, false);
         call(&mut latency, 100_000, 1, true);
+        call(&mut latency, 120_000, 1, false);
         assert!(latency.is_slow(at(139_999), MS, MS));
         assert!(!latency.is_slow(at(140_000), MS, MS));
     }
