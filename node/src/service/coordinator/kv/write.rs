@@ -513,8 +513,8 @@ impl Acks {
                 return self.tally.fail(slot);
             }
         };
-        let is_new = node == NOWHERE || !self.nodes.contains(&node);
-        if !is_new && !mutant("one-node-acks-twice") {
+        // Nodes that have not yet heard of their own joining cannot be told apart, and count once.
+        if self.nodes.contains(&node) && !mutant("one-node-acks-twice") {
             self.has_duplicate = true;
             return self.tally.fail(slot);
         }
@@ -563,4 +563,20 @@ async fn own_copy(me: NodeIndex, key: &Key, own: OwnCopy) -> CopyOutcome {
         false => event::HintKept { key: key.token(), batch }.note(),
     }
     outcome
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_counts_once_whether_or_not_it_knows_its_place_in_the_ring() {
+        for node in [NodeIndex(7), NOWHERE] {
+            let need = Need { of: (0..2).collect(), required: 2 };
+            let mut acks = Acks::new(vec![need], 2, true);
+            acks.count(0, CopyOutcome::Fallback(node));
+            acks.count(1, CopyOutcome::Fallback(node));
+            assert_eq!(acks.tally.state(), TallyState::Failed);
+        }
+    }
 }
