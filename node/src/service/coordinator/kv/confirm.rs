@@ -1,4 +1,4 @@
-//! Confirms the ring during a strict read that needs only one reply.
+//! Confirms the ring for a strict read that needs only one reply.
 //!
 //! A node that was removed while paused or cut off still serves its replicas, and misses writes
 //! with `w=all`. A read of two replicas notices that, since the other one refuses its old
@@ -10,8 +10,11 @@
 //! read at n1 ─▶ n2 accepts the old fence ─▶ n4 had acked nothing when the read began
 //! ```
 //!
-//! `ring::fencing` keeps the order of the first line. Unlike a lease, this needs no clock. The
-//! witness and the replica are asked at once, and both again if the fence changes meanwhile.
+//! `ring::fencing` keeps the order of the first line. Unlike a lease, this needs no clock.
+//!
+//! A read of several partitions asks the witnesses meanwhile, and begins again if the fence
+//! changes. A read of one asks them first: a proxy picks the replica with the fewest open calls, so
+//! it would always pick the one that is no witness.
 //!
 //! Not covered: nodes that are removed together and still reach each other, and the cases of
 //! [`can_be_removed_unnoticed`].
@@ -35,7 +38,7 @@ const CONFIRMATIONS: u8 = 2;
 
 impl Coordinator {
     /// Returns once a read at `level` cannot rest on a removed node alone. `token`: what it reads;
-    /// `None`: several partitions. Run it beside the read, and both [fenced](Self::fenced).
+    /// `None`: several partitions.
     pub(in crate::service::coordinator) async fn confirm_ring(
         &self,
         head: RequestHead,

@@ -17,8 +17,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::try_join;
-
 use super::write::Wanted;
 use crate::domain::event;
 use crate::domain::key::Key;
@@ -87,15 +85,9 @@ impl Coordinator {
         wanted: Wanted,
     ) -> Result<Option<Arc<Object>>, Refusal> {
         let mut times = Timeline::begin();
-        let confirmation = async {
-            if wanted.sloppy {
-                return Ok(());
-            }
-            self.confirm_ring(head, Some(key.token()), wanted.level).await
-        };
-        let read = try_join(confirmation, self.read_timed(head, key, wanted, &mut times)).await;
+        let read = self.read_timed(head, key, wanted, &mut times).await;
         self.note_end("read", head, key, &times);
-        read.map(|((), object)| object)
+        read
     }
 
     async fn read_timed(
@@ -105,6 +97,9 @@ impl Coordinator {
         wanted: Wanted,
         times: &mut Timeline,
     ) -> Result<Option<Arc<Object>>, Refusal> {
+        if !wanted.sloppy {
+            self.confirm_ring(head, Some(key.token()), wanted.level).await?;
+        }
         let (view, began) = (self.cluster.view(), local_time());
         let is_hasty = wanted.sloppy && mutant("sloppy-read-asks-one-replica");
         let level = if is_hasty { Level::One } else { wanted.level };

@@ -9,7 +9,6 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use futures_util::future::try_join;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 
@@ -86,10 +85,11 @@ impl Coordinator {
         (level, counted): (Level, Counted),
     ) -> Result<Merged, Refusal> {
         let began = local_time();
-        let token = listing.prefix.token();
+        self.confirm_ring(head, Some(listing.prefix.token()), level).await?;
         let request = |replica| List { replica, listing: listing.clone() };
-        let pages = self.pages(head, token, (level, counted), request, |_, page| Some(page));
-        let ((), pages) = try_join(self.confirm_ring(head, Some(token), level), pages).await?;
+        let pages = self
+            .pages(head, listing.prefix.token(), (level, counted), request, |_, page| Some(page))
+            .await?;
         let policy = self.replica.policy(listing.prefix.bucket());
         let merged = listing::merge(listing, policy, &pages);
         if !local_time().may_have_slept_since(began) {
