@@ -132,7 +132,7 @@ fn an_impossible_plan_is_refused_by_name() {
 #[test]
 fn a_member_that_never_knew_a_dead_one_is_its_local_witness() {
     let mut plan = ProtocolPlan::draw(Protocol::Gossip, 17_674);
-    plan.episodes = vec![293];
+    plan.episodes = vec![3, 293];
     let (report, _) = run(&plan, Keeping::Nothing);
     assert_eq!(report.verdict, Verdict::Ok, "{}", report.explanation());
     plan.mutant = Some("remote-reports-hide-a-witness".to_owned());
