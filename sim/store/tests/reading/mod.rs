@@ -109,11 +109,11 @@ fn each_level_of_detail_adds_to_the_verdict() {
 #[test]
 fn flags_select_a_node_a_key_and_a_time() {
     let folder = folder();
-    let told = expect(folder.path(), "replay plan.json --node n3 --key b/k1 --time 2.6..2.7s", 0);
+    let told = expect(folder.path(), "replay plan.json --node n3 --key b/k1 --time 2.5..2.6s", 0);
     let lines = Vec::from_iter(told.lines().take_while(|line| !line.is_empty()));
     assert!(lines.len() > 1, "{told}");
     for line in lines {
-        let is_selected = line.trim().starts_with("2.6") && line.contains("  n3  ");
+        let is_selected = line.trim().starts_with("2.5") && line.contains("  n3  ");
         assert!(is_selected && line.contains("b/k1"), "{line}");
     }
     for (flags, why) in [
