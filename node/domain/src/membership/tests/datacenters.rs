@@ -82,6 +82,11 @@ fn dead_member_is_down_everywhere_if_another_one_lives_in_its_datacenter() {
     }
 }
 
+/// True if the node in `slot` has a record of another member that `fits`.
+fn knows(net: &Net, slot: usize, fits: fn(&MemberInfo) -> bool) -> bool {
+    net.nodes[slot].machine.members.values().any(|entry| fits(&entry.record.info))
+}
+
 #[test]
 fn neighbors_get_the_new_record_of_a_deaf_member_with_its_next_round() {
     for seed in 0..10 {
@@ -91,8 +96,7 @@ fn neighbors_get_the_new_record_of_a_deaf_member_with_its_next_round() {
         net.call(0, |machine, _, _| machine.raise_generation(77));
         net.run_ms(1_200);
         for neighbor in [1, 2] {
-            let members = &net.nodes[neighbor].machine.members;
-            let has_it = members.values().any(|entry| entry.record.info.generation == 77);
+            let has_it = knows(&net, neighbor, |info| info.generation == 77);
             assert!(has_it, "node {neighbor}, seed {seed}");
         }
     }
@@ -114,8 +118,7 @@ fn neighbors_get_the_record_of_a_deaf_member_that_has_restarted() {
         }
         net.run_ms(1_200);
         for neighbor in [3, 4] {
-            let members = &net.nodes[neighbor].machine.members;
-            let has_it = members.values().any(|entry| entry.record.info.process == 99);
+            let has_it = knows(&net, neighbor, |info| info.process == 99);
             assert!(has_it, "node {neighbor}, seed {seed}");
         }
     }
@@ -131,8 +134,7 @@ fn the_pong_of_a_new_incarnation_brings_its_record() {
         machine.send(address(3), &Message::Ping { origin: machine.own_hash }, out);
     });
     net.run_ms(1_100);
-    let members = &net.nodes[0].machine.members;
-    assert!(members.values().any(|entry| entry.record.info.generation == 77));
+    assert!(knows(&net, 0, |info| info.generation == 77));
 }
 
 #[test]
