@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use lru::LruCache;
 use tokio::sync::oneshot;
 
 use super::round::{Lost, Won};
@@ -26,7 +27,7 @@ use crate::service::coordinator::kv::forward::ID_STEP;
 
 /// The most commands that wait for one key.
 const QUEUE_MAX: usize = 4096;
-/// The most keys that this node leads. Each takes about 60 bytes.
+/// The most keys that this node leads. Each takes about 100 bytes.
 const LEADS_MAX: usize = 1 << 18;
 /// The bounds of the time that a backoff counts in: that of the attempt before it.
 const BACKOFF_UNIT: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(250)];
@@ -35,7 +36,29 @@ const BACKOFF_UNIT: [Duration; 2] = [Duration::from_millis(1), Duration::from_mi
 pub(super) type Queues = Mutex<BTreeMap<Key, Vec<Waiting>>>;
 
 /// The last proposal of each ballot that may go on, and the fence of the ring that chose it.
-pub(super) type Leads = Mutex<BTreeMap<Proposal, u32>>;
+pub(super) struct Leads(Mutex<LruCache<Proposal, u32>>);
+
+impl Default for Leads {
+    fn default() -> Self {
+        Self(Mutex::new(LruCache::unbounded()))
+    }
+}
+
+impl Leads {
+    /// Beyond `most` leads, forgets the one that was used longest ago. Its ballot does not tell
+    /// that: ballots can be ahead of the clocks.
+    fn keep(&self, proposal: Proposal, fence: u32, most: usize) {
+        let mut leads = lock(&self.0);
+        leads.put(proposal, fence);
+        if leads.len() > most {
+            leads.pop_lru();
+        }
+    }
+
+    fn take(&self, proposal: &Proposal) -> Option<u32> {
+        lock(&self.0).pop(proposal)
+    }
+}
 
 /// A command, and who waits for it.
 pub(super) struct Waiting {
@@ -191,12 +214,7 @@ impl Coordinator {
         }
         let (offer, outcomes) = prepare_offer(key, &base, proposal, batch, now_ms);
         let Won { fence, .. } = self.round(head, key, Some(&offer)).await?;
-        let mut leads = lock(&self.proposing.leads);
-        leads.insert(offer.register().accepted, fence);
-        if leads.len() > knob::SHORTCUTS.or(LEADS_MAX) {
-            leads.pop_first();
-        }
-        drop(leads);
+        self.proposing.leads.keep(offer.register().accepted, fence, knob::SHORTCUTS.or(LEADS_MAX));
         for (waiting, outcome) in batch.commands.drain(..).zip(outcomes) {
             // An error says that the client has gone.
             waiting.zip(outcome).map(|(waiting, outcome)| waiting.respond.send(outcome).ok());
@@ -207,7 +225,7 @@ impl Coordinator {
     /// True if `own` is this node's last proposal, and its ballot may go on. That is true once.
     fn take_lead(&self, key: &Key, own: &Object) -> bool {
         let register = own.register();
-        let fence = lock(&self.proposing.leads).remove(&register.accepted);
+        let fence = self.proposing.leads.take(&register.accepted);
         fence == Some(self.cluster.view().ring().record().fence())
             && register.promised == register.accepted.ballot
             && register.promised.round > self.replica.floor()
@@ -255,6 +273,19 @@ fn prepare_offer(
 mod tests {
     use super::*;
     use crate::domain::register::command::{Action, Condition};
+
+    #[test]
+    fn unused_leads_make_room_however_high_their_ballots_are() {
+        let leads = Leads::default();
+        let proposal = |round| Proposal { ballot: Ballot { round, id: 1 }, number: 0 };
+        for round in [900, 1, 2] {
+            leads.keep(proposal(round), 7, 2);
+        }
+        assert_eq!(leads.take(&proposal(900)), None);
+        assert_eq!(leads.take(&proposal(1)), Some(7));
+        assert_eq!(leads.take(&proposal(2)), Some(7));
+        assert_eq!(leads.take(&proposal(2)), None);
+    }
 
     #[test]
     fn a_write_is_never_proposed_twice_however_many_others_build_on_it() {
