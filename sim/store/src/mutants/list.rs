@@ -492,6 +492,7 @@ const RINGS: &[Bug] = &[
     ("removal-waits-for-the-disk", "a removed node serves reads until it has stored that ring"),
     ("dropping-hints-spins", "a removed node with a full disk tries to drop its hints for ever"),
     ("lone-reply-needs-no-witness", "a removed node answers strict reads with R=1 by itself"),
+    ("read-waits-for-its-witnesses", "a strict read with R=1 takes two round trips"),
     ("removed-node-is-not-fenced", "its replicas get new holders before all know of the removal"),
     ("removed-node-counts-in-reads", "the reply of a removed node counts in reads"),
     ("older-rings-are-answered", "requests that were made for an older N are answered"),

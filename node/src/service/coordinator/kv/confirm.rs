@@ -12,9 +12,7 @@
 //!
 //! `ring::fencing` keeps the order of the first line. Unlike a lease, this needs no clock.
 //!
-//! A read of several partitions asks the witnesses meanwhile, and begins again if the fence
-//! changes. A read of one asks them first: a proxy picks the replica with the fewest open calls, so
-//! it would always pick the one that is no witness.
+//! The witnesses are asked during the read, so they add no round trip.
 //!
 //! Not covered: nodes that are removed together and still reach each other, and the cases of
 //! [`can_be_removed_unnoticed`].
@@ -37,23 +35,32 @@ use crate::service::coordinator::Coordinator;
 const CONFIRMATIONS: u8 = 2;
 
 impl Coordinator {
-    /// Returns once a read at `level` cannot rest on a removed node alone. `token`: what it reads;
-    /// `None`: several partitions.
-    pub(in crate::service::coordinator) async fn confirm_ring(
+    /// Returns the result of `read` once it cannot rest on a removed node alone. `token`: what it
+    /// reads at `level`; `None`: several partitions. The caller repeats both if the fence changes.
+    pub(in crate::service::coordinator) async fn confirmed<T>(
         &self,
         head: RequestHead,
         token: Option<Token>,
         level: Level,
-    ) -> Result<(), Refusal> {
+        read: impl Future<Output = Result<T, Refusal>>,
+    ) -> Result<T, Refusal> {
         let view = self.cluster.view();
         if !self.needs_witness(&view, token, level) {
-            return Ok(());
+            return read.await;
         }
-        Box::pin(self.gather_witnesses(head, &view)).await
+        // The read picks its replica first. The witnesses are then those with fewer open calls.
+        let mut witnesses = Box::pin(self.gather_witnesses(head, &view));
+        if mutant("read-waits-for-its-witnesses") {
+            (&mut witnesses).await?;
+            return read.await;
+        }
+        let (found, ()) = try_join(read, witnesses).await?;
+        Ok(found)
     }
 
-    /// Calls `read`, which reads several partitions at `level`, and confirms the ring meanwhile.
-    pub(in crate::service::coordinator) async fn confirmed<T, F>(
+    /// Calls `read`, which reads several partitions at `level`, until it is
+    /// [confirmed](Self::confirmed) under one fence.
+    pub(in crate::service::coordinator) async fn read_partitions<T, F>(
         &self,
         head: RequestHead,
         level: Level,
@@ -66,9 +73,7 @@ impl Coordinator {
         if !self.needs_witness(&self.cluster.view(), None, level) {
             return read().await;
         }
-        let both = || try_join(self.confirm_ring(head, None, level), read());
-        let ((), found) = self.fenced(both).await?;
-        Ok(found)
+        self.fenced(|| self.confirmed(head, None, level, read())).await
     }
 
     fn needs_witness(&self, view: &View, token: Option<Token>, level: Level) -> bool {
@@ -149,7 +154,9 @@ fn witnesses(view: &View) -> Vec<NodeIndex> {
     // A node that leaves may be gone from the ring already, and then no removal waits for it.
     nodes.retain(|node| Some(*node) != view.me() && view.ring().is_owner(*node));
     nodes.sort_by_cached_key(|node| {
-        (!view.is_live(*node), view.is_far(*node), view.peer(*node).is_some_and(Peer::is_idle))
+        let peer = view.peer(*node);
+        let open_calls = peer.map(Peer::in_flight);
+        (!view.is_live(*node), view.is_far(*node), peer.is_some_and(Peer::is_idle), open_calls)
     });
     nodes
 }

@@ -85,7 +85,12 @@ impl Coordinator {
         wanted: Wanted,
     ) -> Result<Option<Arc<Object>>, Refusal> {
         let mut times = Timeline::begin();
-        let read = self.read_timed(head, key, wanted, &mut times).await;
+        let read = self.read_timed(head, key, wanted, &mut times);
+        let read = if wanted.sloppy {
+            read.await
+        } else {
+            self.confirmed(head, Some(key.token()), wanted.level, read).await
+        };
         self.note_end("read", head, key, &times);
         read
     }
@@ -97,9 +102,6 @@ impl Coordinator {
         wanted: Wanted,
         times: &mut Timeline,
     ) -> Result<Option<Arc<Object>>, Refusal> {
-        if !wanted.sloppy {
-            self.confirm_ring(head, Some(key.token()), wanted.level).await?;
-        }
         let (view, began) = (self.cluster.view(), local_time());
         let is_hasty = wanted.sloppy && mutant("sloppy-read-asks-one-replica");
         let level = if is_hasty { Level::One } else { wanted.level };

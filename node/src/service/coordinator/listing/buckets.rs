@@ -69,7 +69,7 @@ impl Coordinator {
         let policy = self.replica.policies().enter(bucket)?;
         let page_from =
             || self.page_from(head, (bucket, prefix, &from), (entries, bytes), (level, counted));
-        let page = self.confirmed(head, level, page_from).await?;
+        let page = self.read_partitions(head, level, page_from).await?;
         self.replica.policies().confirm(bucket, policy)?;
         Ok(page)
     }

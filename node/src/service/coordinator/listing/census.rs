@@ -91,7 +91,7 @@ impl Coordinator {
         scope: &Scope<'_>,
         level: Level,
     ) -> Result<BTreeMap<String, Totals>, Refusal> {
-        self.confirmed(head, level, || self.count_once(head, scope, level)).await
+        self.read_partitions(head, level, || self.count_once(head, scope, level)).await
     }
 
     async fn count_once(

@@ -85,11 +85,10 @@ impl Coordinator {
         (level, counted): (Level, Counted),
     ) -> Result<Merged, Refusal> {
         let began = local_time();
-        self.confirm_ring(head, Some(listing.prefix.token()), level).await?;
+        let token = listing.prefix.token();
         let request = |replica| List { replica, listing: listing.clone() };
-        let pages = self
-            .pages(head, listing.prefix.token(), (level, counted), request, |_, page| Some(page))
-            .await?;
+        let pages = self.pages(head, token, (level, counted), request, |_, page| Some(page));
+        let pages = self.confirmed(head, Some(token), level, pages).await?;
         let policy = self.replica.policy(listing.prefix.bucket());
         let merged = listing::merge(listing, policy, &pages);
         if !local_time().may_have_slept_since(began) {
