@@ -118,9 +118,17 @@ impl View {
         lag_of_most(peers.map(Peer::lag).collect())
     }
 
-    /// True if `node` is likely to gather the acks of other replicas much later than they would.
-    /// This holds without a measured call, so also for requests that wait for every replica.
-    pub(in crate::service) fn coordinates_slowly(&self, node: NodeIndex) -> bool {
+    /// True if `node` is likely to finish a write much later than other replicas would. Unlike
+    /// them, it cannot leave its own copy to a fallback. This holds without a measured call, so
+    /// also for requests that wait for every replica.
+    fn coordinates_slowly(&self, node: NodeIndex) -> bool {
+        let minds_its_disk = !mutant("slow-disk-coordinates");
+        self.gathers_slowly(node) || minds_its_disk && self.acks_slowly(node)
+    }
+
+    /// True if `node` is likely to gather the acks or votes of other replicas much later than they
+    /// would.
+    pub(in crate::service) fn gathers_slowly(&self, node: NodeIndex) -> bool {
         self.has_stalled_disk(node) || self.lags(node) || self.lags_onward(node)
     }
 

@@ -671,5 +671,6 @@ pub(super) const LOAD: &[Bug] = &[
     ("lost-log-takes-writes", "a node goes on to ack writes after its log was removed"),
     ("lagging-proposer-keeps-its-keys", "a proxy ignores slow links between a key's replicas"),
     ("coordinator-is-blamed-for-a-replica", "a wait for all replicas marks a coordinator as slow"),
+    ("slow-disk-coordinates", "writes are forwarded to a replica whose syncs are slow"),
     ("slow-node-keeps-its-place", "reads and forwarded writes go to a slow node as to any other"),
 ];

@@ -213,7 +213,7 @@ impl Coordinator {
         let slow = lock(&self.proposing.slow);
         let responds = |node: &NodeIndex| {
             // Only evidence that competing proposers cannot cause: they make each other slow.
-            let is_sick = view.coordinates_slowly(*node);
+            let is_sick = view.gathers_slowly(*node);
             let is_over = |until: &Instant| *until <= now && !mutant("slow-proposer-stays-slow");
             view.is_live(*node) && !is_sick && slow.get(node).is_none_or(is_over)
         };
