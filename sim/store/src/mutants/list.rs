@@ -655,6 +655,7 @@ const REGISTERS: &[Bug] = &[
     ("register-counts-one-datacenter", "a register needs a majority of the local replicas alone"),
     ("register-counts-only-the-new-majority", "while N changes, the old majority is not needed"),
     ("all-nodes-propose", "commands are not sent to one proposer"),
+    ("full-queue-fails-a-scan", "a page does not count if the queue is full for the call after it"),
     ("export-omits-the-floor", "an export forgets the ETags of collected registers"),
     ("helper-may-restart-meanwhile", "a recovery counts a helper that lost its votes meanwhile"),
     ("recovery-forgets-the-floor", "a recovered voter lacks the floor of its helpers"),
