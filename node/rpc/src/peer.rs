@@ -529,6 +529,12 @@ impl Shared {
             (wakes && !channel.has_failed).then(|| now + self.options.silent_after);
         self.usable.store(state == PeerState::Usable, Ordering::Release);
         self.idle.store(state == PeerState::Idle, Ordering::Release);
+        // An idle peer gets no pings. If it still counted as slow, no call would wake it either.
+        if state == PeerState::Idle && !starling_runtime::mutant("idle-peer-stays-slow") {
+            self.lag_us.store(0, Ordering::Relaxed);
+            self.onward_lag_us.store(0, Ordering::Relaxed);
+            self.disk.store(0, Ordering::Relaxed);
+        }
         if before != state {
             self.changes.add();
         }

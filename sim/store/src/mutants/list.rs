@@ -563,6 +563,7 @@ const LIVENESS: &[Bug] = &[
     ("awaited-write-does-not-wake-the-log", "a waiting write does not wake the log writer"),
     ("flush-wakes-no-writers", "writers that wait for memory are not woken by a flush"),
     ("ping-is-timed-across-a-pause", "after its own pause, a node avoids a remote peer for ever"),
+    ("idle-peer-stays-slow", "a proxy never calls a peer again whose last pings were slow"),
     ("lagging-peer-stays-slow", "a peer whose pings were slow once is avoided for ever"),
     ("slow-proposer-stays-slow", "a proposer that was slow once gets no more commands"),
     ("unverified-peer-stays-last", "a peer whose copy was unverified once is always read last"),
