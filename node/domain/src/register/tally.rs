@@ -79,6 +79,12 @@ impl<'a> Tally<'a> {
         self.voted
     }
 
+    /// True if the round is won once the replicas vote that have not responded.
+    pub fn may_win(&self) -> bool {
+        let current = self.possible.iter().filter(|slot| !self.stale.contains(*slot));
+        is_quorum(self.majorities, current.collect())
+    }
+
     /// Counts the response of the replica in `slot`.
     pub fn count(&mut self, slot: usize, response: Response) -> Progress {
         match response {

@@ -119,6 +119,20 @@ fn a_round_needs_each_majority() {
 }
 
 #[test]
+fn a_round_may_be_won_until_too_many_replicas_are_stale_or_absent() {
+    let needs = [Need { of: (0..6).collect(), required: 4 }];
+    let mut tally = Tally::new(&needs);
+    for slot in 0..3 {
+        tally.count(slot, Response::Vote);
+    }
+    assert_eq!(tally.count(3, Response::Stale), Progress::Repeat);
+    tally.count(4, Response::Absent);
+    assert!(tally.may_win());
+    tally.count(5, Response::Stale);
+    assert!(!tally.may_win());
+}
+
+#[test]
 fn recovery_needs_a_voter_of_every_majority_or_all_others() {
     let needs = [Need { of: (0..5).collect(), required: 3 }];
     let upto = |last: usize| (1..=last).collect::<Slots>();

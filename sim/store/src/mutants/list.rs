@@ -655,6 +655,7 @@ const REGISTERS: &[Bug] = &[
     ("late-own-accept-is-dropped", "a proposer's replica misses a write that others accept first"),
     ("register-counts-one-datacenter", "a register needs a majority of the local replicas alone"),
     ("register-counts-only-the-new-majority", "while N changes, the old majority is not needed"),
+    ("repeated-round-ends-early", "each acceptor that is new to a proposer costs a round"),
     ("all-nodes-propose", "commands are not sent to one proposer"),
     ("full-queue-fails-a-scan", "a page does not count if the queue is full for the call after it"),
     ("export-omits-the-floor", "an export forgets the ETags of collected registers"),

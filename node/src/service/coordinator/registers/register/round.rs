@@ -49,15 +49,17 @@ impl Coordinator {
         key: &Key,
         offer: Option<&Arc<Object>>,
     ) -> Result<Won, Lost> {
+        let mut is_repeat = false;
         // After a pause of this process, what it sends may be deleted and collected.
         while time::now() < head.deadline {
             let view = self.cluster.view();
             let fence = view.ring().record().fence();
-            let won = self.try_round(&view, head, key, offer).await?;
+            let won = self.try_round(&view, head, key, offer, is_repeat).await?;
             match won.filter(|_| self.cluster.view().ring().record().fence() == fence) {
                 Some(won) => return Ok(won),
                 None => event::RoundRepeated { key: key.token() }.note(),
             }
+            is_repeat = !mutant("repeated-round-ends-early");
         }
         Err(Lost::NoMajority)
     }
@@ -86,6 +88,7 @@ impl Coordinator {
         head: RequestHead,
         key: &Key,
         offer: Option<&Arc<Object>>,
+        is_repeat: bool,
     ) -> Result<Option<Won>, Lost> {
         let (record, partition) = (view.ring().record(), view.partition_of(key));
         let majorities = majorities(record, view.datacenter());
@@ -109,6 +112,7 @@ impl Coordinator {
         }
         let mut slow = std::pin::pin!(time::sleep(self.timeouts.slow_read));
         let mut found: Option<Arc<Object>> = None;
+        let mut repeat_at = None;
         loop {
             let (slot, voted) = tokio::select! {
                 biased;
@@ -117,6 +121,8 @@ impl Coordinator {
                     waiting.extend(unasked.by_ref().map(ask));
                     continue;
                 }
+                () = async { time::sleep_until(repeat_at.unwrap_or_default()).await },
+                    if repeat_at.is_some() => return Ok(None),
                 else => return Err(Lost::NoMajority),
             };
             // The old majority keeps a change of N safe. New replicas only have to store.
@@ -156,6 +162,12 @@ impl Coordinator {
                         self.finish_accepts(head, began, waiting.count().map(drop));
                     }
                     return Ok(Some(Won { state, fence: record.fence() }));
+                }
+                // The majority that ended the last round will vote now, but a stale replica may be
+                // quicker. Its votes are worth as long a wait as one more round would take.
+                Progress::Repeat if is_repeat && tally.may_win() && !waiting.is_empty() => {
+                    let now = time::now();
+                    repeat_at.get_or_insert(now + now.since(began.monotonic));
                 }
                 Progress::Repeat => return Ok(None),
                 Progress::Failed => return Err(Lost::NoMajority),
