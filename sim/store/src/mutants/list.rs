@@ -656,6 +656,7 @@ const REGISTERS: &[Bug] = &[
     ("register-counts-one-datacenter", "a register needs a majority of the local replicas alone"),
     ("register-counts-only-the-new-majority", "while N changes, the old majority is not needed"),
     ("repeated-round-ends-early", "each acceptor that is new to a proposer costs a round"),
+    ("late-refusal-is-ignored", "a replica that refuses a chosen value does not get it"),
     ("all-nodes-propose", "commands are not sent to one proposer"),
     ("full-queue-fails-a-scan", "a page does not count if the queue is full for the call after it"),
     ("export-omits-the-floor", "an export forgets the ETags of collected registers"),

@@ -14,7 +14,7 @@ use crate::domain::clocks::LocalTime;
 use crate::domain::event;
 use crate::domain::key::Key;
 use crate::domain::object::Object;
-use crate::domain::quorum::Slots;
+use crate::domain::quorum::{ReadAnswer, Slots};
 use crate::domain::register::tally::{Progress, Response, Tally, is_quorum, majorities};
 use crate::domain::register::{Ballot, Proposal, Register};
 use crate::domain::ring::{Home, NodeIndex, PartitionId};
@@ -153,13 +153,14 @@ impl Coordinator {
                     if event::ARE_READ {
                         note_win(view, head, key, offer.map(Arc::as_ref), &state);
                     }
-                    let is_accept =
-                        offer.is_some_and(|offer| offer.register().accepted != Proposal::default());
-                    if is_accept {
+                    let chosen =
+                        offer.filter(|offer| offer.register().accepted != Proposal::default());
+                    if let Some(chosen) = chosen {
                         tell_of_own_vote(view, partition, tally.voted());
-                    }
-                    if is_accept && lacks_live_vote(view, partition, tally.voted()) {
-                        self.finish_accepts(head, began, waiting.count().map(drop));
+                        if lacks_live_vote(view, partition, tally.voted()) {
+                            let repair = self.repair_on_refusal(head, key, chosen);
+                            self.finish_accepts(head, began, waiting.map(repair).count().map(drop));
+                        }
                     }
                     return Ok(Some(Won { state, fence: record.fence() }));
                 }
@@ -201,6 +202,28 @@ impl Coordinator {
             peer.note_clock(wall_ms, sent);
         }
         (slot, node.zip(voted.ok()))
+    }
+
+    /// Returns what to do with each response that comes after `chosen` has its majorities. A replica
+    /// with a higher floor or promise refuses all proposals of this ballot, and its watchers would
+    /// miss them. It may learn a chosen value all the same, so it gets that as a repair.
+    fn repair_on_refusal(
+        self: &Arc<Self>,
+        head: RequestHead,
+        key: &Key,
+        chosen: &Arc<Object>,
+    ) -> impl Fn((usize, Option<(NodeIndex, Voted)>)) + use<> {
+        let coordinator = self.clone();
+        let key = key.clone();
+        let chosen = chosen.clone();
+        move |(_, response)| {
+            if let Some((node, Voted { state: Err(_), .. })) = response
+                && !mutant("late-refusal-is-ignored")
+            {
+                let answer = ReadAnswer { object: Some(chosen.clone()), stale: vec![node] };
+                coordinator.repair(head.request_id, &key, &answer);
+            }
+        }
     }
 
     /// Lets the `accepts` of a round that is won go on in the background. One may still wait for
