@@ -204,9 +204,9 @@ impl Coordinator {
         (slot, node.zip(voted.ok()))
     }
 
-    /// Returns what to do with each response that comes after `chosen` has its majorities. A replica
-    /// with a higher floor or promise refuses all proposals of this ballot, and its watchers would
-    /// miss them. It may learn a chosen value all the same, so it gets that as a repair.
+    /// Returns what to do with each response that comes after `chosen` has its majorities. A
+    /// replica with a higher floor or promise refuses all proposals of this ballot, and its
+    /// watchers would miss them. It may learn a chosen value all the same, so it gets a repair.
     fn repair_on_refusal(
         self: &Arc<Self>,
         head: RequestHead,
