@@ -164,6 +164,11 @@ impl Latency {
         self.valid_until = self.valid_until.max(now + lifetime);
     }
 
+    /// The calls that have begun and not ended.
+    pub const fn open_calls(&self) -> u32 {
+        self.open_calls
+    }
+
     /// `None`: the measurement has expired, so the next call should try this peer.
     fn current(&self, now: Instant) -> Option<Duration> {
         if self.open_calls == 0 {

@@ -11,12 +11,14 @@ use crate::runtime::mutant;
 use crate::runtime::sync::lock;
 use crate::runtime::time::{self, Instant};
 
-/// The kinds of calls whose latencies are compared.
+/// The kinds of calls that are measured apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::service) enum CallKind {
     Read,
     /// A forwarded write, which the peer coordinates.
     Write,
+    /// A witness confirms the ring. It responds from memory.
+    Witness,
 }
 
 impl CallKind {
@@ -25,7 +27,7 @@ impl CallKind {
     /// `distance` away.
     fn noise(self, distance: impl FnOnce() -> Duration) -> Duration {
         match self {
-            Self::Read => Duration::from_micros(500),
+            Self::Read | Self::Witness => Duration::from_micros(500),
             Self::Write => Duration::from_millis(2) + 2 * distance(),
         }
     }
@@ -78,7 +80,7 @@ impl View {
         let now = time::now();
         let latency = |node: NodeIndex| self.links[usize::from(node.0)].latency(kind);
         let is_sick = |node| match kind {
-            CallKind::Read => self.has_stalled_disk(node) || self.lags(node),
+            CallKind::Read | CallKind::Witness => self.has_stalled_disk(node) || self.lags(node),
             CallKind::Write => self.coordinates_slowly(node),
         };
         let peers = nodes.filter(|node| Some(*node) != self.me() && self.is_live(*node));
@@ -89,6 +91,13 @@ impl View {
             return Vec::new();
         };
         peers.filter(|node| is_sick(*node) || latency(*node).is_slow(now, best, noise)).collect()
+    }
+
+    /// The open calls that give `node` work. Calls to a witness must not keep reads away from it.
+    pub(in crate::service) fn load(&self, node: NodeIndex) -> usize {
+        let all = self.peer(node).map_or(0, Peer::in_flight);
+        let light = self.links[usize::from(node.0)].latency(CallKind::Witness).open_calls();
+        all.saturating_sub(light as usize)
     }
 
     /// True if `node` has finished a write a moment ago.

@@ -25,7 +25,7 @@ use crate::domain::quorum::{Level, ReadAnswer, ReadTally, Slots, TallyState};
 use crate::domain::refusal::Refusal;
 use crate::domain::ring::{Home, NodeIndex, PartitionId, ReplicaId};
 use crate::rpc::message::{Fetch, Fetched, Replicate, RequestHead};
-use crate::rpc::{CallError, Peer, local_time};
+use crate::rpc::{CallError, local_time};
 use crate::runtime::{mutant, rare, task, time};
 use crate::service::cluster::CallKind;
 use crate::service::coordinator::Coordinator;
@@ -192,7 +192,7 @@ impl Coordinator {
         let (mut live, away): (Vec<Source>, Vec<Source>) =
             others.partition(|source| view.is_live(source.home.node));
         if own.is_none() {
-            live.sort_by_key(|source| view.peer(source.home.node).map_or(0, Peer::in_flight));
+            live.sort_by_key(|source| view.load(source.home.node));
         }
         let now = time::now();
         let slow = view.slow_among(live.iter().map(|source| source.home.node), CallKind::Read);
