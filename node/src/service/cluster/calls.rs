@@ -12,7 +12,7 @@
 //! time of others. Calls that carry objects keep the fixed deadlines on which
 //! [tombstone collection](crate::domain::tombstones) relies: they use [`call`] alone.
 //!
-//! Nothing here retries or counts quorums.
+//! Nothing here sends a request twice, or counts quorums.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use futures_util::{Stream, StreamExt, stream};
 use super::View;
 use crate::domain::ring::NodeIndex;
 use crate::rpc::message::{Call, RequestHead};
-use crate::rpc::{CallError, NotSent, Peer};
+use crate::rpc::{CallError, NotSent, Peer, local_time};
 use crate::runtime::mutant;
 use crate::runtime::time::{self, Instant};
 
@@ -35,6 +35,8 @@ const CONNECT_TRIPS: u32 = 4;
 const WAN_RTT: Duration = Duration::from_millis(400);
 /// A longer round-trip time comes from a paused process, not from the link.
 const RTT_MAX: Duration = Duration::from_secs(1);
+/// The time between two looks for room in the queue to a peer.
+const ROOM_PAUSE: Duration = Duration::from_millis(20);
 
 /// Where a peer is. This matters only until its round-trip time is measured.
 #[derive(Clone, Copy, Debug)]
@@ -63,8 +65,31 @@ pub(in crate::service) async fn all<F: Future>(calls: Vec<F>) -> Vec<F::Output> 
     results.into_iter().map(|(_, result)| result).collect()
 }
 
-/// Sends `request`, after connecting if `peer` is idle. Both end by the deadline of `head`.
+/// Sends `request`, after connecting if `peer` is idle, and waiting for room if its queue is full.
+/// All of that ends by the deadline of `head`.
 pub(in crate::service) async fn call<C: Call>(
+    peer: &Peer,
+    head: RequestHead,
+    request: &C,
+) -> Result<C::Reply, CallError> {
+    let began = local_time();
+    loop {
+        let reply = try_call(peer, head, request).await;
+        let is_full = matches!(reply, Err(CallError::NotSent(NotSent::QueueFull)));
+        let has_time = time::now() + ROOM_PAUSE < head.deadline;
+        if !is_full || !has_time || mutant("full-queue-fails-a-scan") {
+            return reply;
+        }
+        time::sleep(ROOM_PAUSE).await;
+        // After a suspend, an object in the request may be deleted and collected.
+        if local_time().may_have_slept_since(began) {
+            return reply;
+        }
+    }
+}
+
+/// [`call`] for a request that another peer can take: it fails at once if the queue is full.
+pub(in crate::service) async fn try_call<C: Call>(
     peer: &Peer,
     head: RequestHead,
     request: &C,

@@ -21,9 +21,8 @@ use crate::domain::register::tally::{is_quorum, majorities};
 use crate::domain::ring::{NodeIndex, PartitionId};
 use crate::rpc::message::RequestHead;
 use crate::rpc::message::floor::RaiseFloor;
-use crate::rpc::message::register::{GetStanding, Standings};
+use crate::rpc::message::register::GetStanding;
 use crate::rpc::message::ring::GetMoves;
-use crate::rpc::{CallError, NotSent, Peer};
 use crate::runtime::{mutant, time};
 use crate::service::cluster::View;
 use crate::service::cluster::calls;
@@ -122,28 +121,9 @@ impl Coordinator {
         }
         let view = self.cluster.view();
         let Some(peer) = view.peer(node) else { return Some(self.replica.floor()) };
-        let standings = self.standings_of(peer, head).await?;
+        let request = GetStanding { replicas: Vec::new() };
+        let standings = calls::call(peer, head, &request).await.ok()?;
         Some(standings.floor)
-    }
-
-    /// What `peer` says of all its replicas; `None`: it does not respond. The calls for many
-    /// partitions can fill the queue to it for a moment, so this waits for room.
-    pub(in crate::service::coordinator) async fn standings_of(
-        &self,
-        peer: &Peer,
-        head: RequestHead,
-    ) -> Option<Standings> {
-        let retry = self.timeouts.retry();
-        let give_up_at = retry.give_up_at.min(head.deadline);
-        loop {
-            let reply = calls::call(peer, head, &GetStanding { replicas: Vec::new() }).await;
-            let is_full = matches!(reply, Err(CallError::NotSent(NotSent::QueueFull)));
-            let has_time = time::now() + retry.pause < give_up_at;
-            if !is_full || !has_time || mutant("full-queue-fails-a-scan") {
-                return reply.ok();
-            }
-            time::sleep(retry.pause).await;
-        }
     }
 }
 

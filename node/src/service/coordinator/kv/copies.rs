@@ -374,7 +374,7 @@ impl Copies {
         loop {
             let view = cluster.view();
             let peer = view.peer(fallback).ok_or(NotSent::NotConnected)?;
-            let reply = calls::call(peer, RequestHead { deadline, ..self.head }, hint).await;
+            let reply = calls::try_call(peer, RequestHead { deadline, ..self.head }, hint).await;
             let Err(CallError::Refused(Refusal::NotHolder { ring: newer })) = reply else {
                 return reply;
             };

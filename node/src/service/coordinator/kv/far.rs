@@ -314,7 +314,7 @@ impl Copies {
     async fn pass_on(&self, view: &View, hint: &KeepHint) {
         for node in view.nodes_of(&self.key, view.read_in()) {
             if let Some(peer) = view.peer(node).filter(|_| view.is_live(node))
-                && calls::call(peer, self.head, hint).await.is_ok()
+                && calls::try_call(peer, self.head, hint).await.is_ok()
             {
                 return;
             }

@@ -267,7 +267,7 @@ impl Coordinator {
                 calls::deadline(view, [node], self.timeouts.slow_read).min(head.deadline);
             // Some ids would make the ping a request for a report.
             let ping = RequestHead { request_id: 0, deadline };
-            if view.has_just_responded(node) || calls::call(peer, ping, &Ping).await.is_ok() {
+            if view.has_just_responded(node) || calls::try_call(peer, ping, &Ping).await.is_ok() {
                 self.metrics.slow_coordinators_avoided.increment();
                 order.sort_by_key(|other| (*other != node, slow.contains(other)));
                 return order;

@@ -8,8 +8,10 @@ use crate::domain::key::Token;
 use crate::domain::quorum::Level;
 use crate::domain::ring::{NodeIndex, PartitionId};
 use crate::rpc::message::RequestHead;
+use crate::rpc::message::register::GetStanding;
 use crate::runtime::time;
 use crate::service::cluster::bulk::PeerRequest;
+use crate::service::cluster::calls;
 use crate::service::coordinator::Coordinator;
 use crate::service::replica::requests::AnsweredHere;
 
@@ -68,7 +70,9 @@ impl Coordinator {
         let Some(peer) = view.peer(node) else {
             return !self.replica.engine().incomplete().contains(&partition.0);
         };
-        let standings = self.standings_of(peer, head).await;
-        standings.is_some_and(|standings| !standings.incomplete.contains(&partition.0))
+        match calls::call(peer, head, &GetStanding { replicas: Vec::new() }).await {
+            Ok(standings) => !standings.incomplete.contains(&partition.0),
+            Err(_) => false,
+        }
     }
 }
