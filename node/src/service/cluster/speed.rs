@@ -17,8 +17,6 @@ pub(in crate::service) enum CallKind {
     Read,
     /// A forwarded write, which the peer coordinates.
     Write,
-    /// A witness confirms the ring. It responds from memory.
-    Witness,
 }
 
 impl CallKind {
@@ -27,7 +25,7 @@ impl CallKind {
     /// `distance` away.
     fn noise(self, distance: impl FnOnce() -> Duration) -> Duration {
         match self {
-            Self::Read | Self::Witness => Duration::from_micros(500),
+            Self::Read => Duration::from_micros(500),
             Self::Write => Duration::from_millis(2) + 2 * distance(),
         }
     }
@@ -80,7 +78,7 @@ impl View {
         let now = time::now();
         let latency = |node: NodeIndex| self.links[usize::from(node.0)].latency(kind);
         let is_sick = |node| match kind {
-            CallKind::Read | CallKind::Witness => self.has_stalled_disk(node) || self.lags(node),
+            CallKind::Read => self.has_stalled_disk(node) || self.lags(node),
             CallKind::Write => self.coordinates_slowly(node),
         };
         let peers = nodes.filter(|node| Some(*node) != self.me() && self.is_live(*node));
@@ -93,11 +91,9 @@ impl View {
         peers.filter(|node| is_sick(*node) || latency(*node).is_slow(now, best, noise)).collect()
     }
 
-    /// The open calls that give `node` work. Calls to a witness must not keep reads away from it.
-    pub(in crate::service) fn load(&self, node: NodeIndex) -> usize {
-        let all = self.peer(node).map_or(0, Peer::in_flight);
-        let light = self.links[usize::from(node.0)].latency(CallKind::Witness).open_calls();
-        all.saturating_sub(light as usize)
+    /// The number of reads that wait for `node`.
+    pub(in crate::service) fn open_reads(&self, node: NodeIndex) -> u32 {
+        self.links[usize::from(node.0)].latency(CallKind::Read).open_calls()
     }
 
     /// True if `node` has finished a write a moment ago.

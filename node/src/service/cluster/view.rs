@@ -36,7 +36,7 @@ pub(super) struct Link {
     pub(super) peer: Option<Peer>,
     pub(super) health: AtomicU8,
     /// By the [kind](super::CallKind) of call.
-    pub(super) latencies: [Mutex<Latency>; 3],
+    pub(super) latencies: [Mutex<Latency>; 2],
     windows: KeyWindows,
 }
 

@@ -28,7 +28,7 @@ use crate::domain::ring::{NodeIndex, PartitionId};
 use crate::rpc::message::{FetchHinted, RequestHead};
 use crate::rpc::{CallError, Peer, Retry};
 use crate::runtime::{mutant, time};
-use crate::service::cluster::{CallKind, View};
+use crate::service::cluster::View;
 use crate::service::coordinator::Coordinator;
 
 /// Storage nodes that must accept the fence. One of them may be the removed one.
@@ -123,9 +123,7 @@ impl Coordinator {
         // that check.
         let request = FetchHinted { key };
         loop {
-            let timer = view.time_call(node, CallKind::Witness);
             let reply = peer.call_with_retry(head, &request, retry).await;
-            timer.stop(reply.is_ok());
             let Err(CallError::Refused(Refusal::NotHolder { .. })) = reply else {
                 return reply.is_ok();
             };

@@ -192,7 +192,7 @@ impl Coordinator {
         let (mut live, away): (Vec<Source>, Vec<Source>) =
             others.partition(|source| view.is_live(source.home.node));
         if own.is_none() {
-            live.sort_by_key(|source| view.load(source.home.node));
+            live.sort_by_key(|source| view.open_reads(source.home.node));
         }
         let now = time::now();
         let slow = view.slow_among(live.iter().map(|source| source.home.node), CallKind::Read);
