@@ -79,10 +79,11 @@ impl<'a> Tally<'a> {
         self.voted
     }
 
-    /// True if the round is won once the replicas vote that have not responded.
-    pub fn may_win(&self) -> bool {
-        let current = self.possible.iter().filter(|slot| !self.stale.contains(*slot));
-        is_quorum(self.majorities, current.collect())
+    /// True if the round is won once those of `expected` vote that have not responded.
+    pub fn may_win(&self, expected: Slots) -> bool {
+        let present = expected.and(self.possible);
+        let current = present.iter().filter(|slot| !self.stale.contains(*slot));
+        is_quorum(self.majorities, self.voted.or(current.collect()))
     }
 
     /// Counts the response of the replica in `slot`.

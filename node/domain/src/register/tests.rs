@@ -127,9 +127,10 @@ fn a_round_may_be_won_until_too_many_replicas_are_stale_or_absent() {
     }
     assert_eq!(tally.count(3, Response::Stale), Progress::Repeat);
     tally.count(4, Response::Absent);
-    assert!(tally.may_win());
+    assert!(tally.may_win((3..6).collect()));
+    assert!(!tally.may_win((0..5).collect()));
     tally.count(5, Response::Stale);
-    assert!(!tally.may_win());
+    assert!(!tally.may_win((0..6).collect()));
 }
 
 #[test]

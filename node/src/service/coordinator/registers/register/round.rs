@@ -49,17 +49,15 @@ impl Coordinator {
         key: &Key,
         offer: Option<&Arc<Object>>,
     ) -> Result<Won, Lost> {
-        let mut is_repeat = false;
         // After a pause of this process, what it sends may be deleted and collected.
         while time::now() < head.deadline {
             let view = self.cluster.view();
             let fence = view.ring().record().fence();
-            let won = self.try_round(&view, head, key, offer, is_repeat).await?;
+            let won = self.try_round(&view, head, key, offer).await?;
             match won.filter(|_| self.cluster.view().ring().record().fence() == fence) {
                 Some(won) => return Ok(won),
                 None => event::RoundRepeated { key: key.token() }.note(),
             }
-            is_repeat = !mutant("repeated-round-ends-early");
         }
         Err(Lost::NoMajority)
     }
@@ -88,7 +86,6 @@ impl Coordinator {
         head: RequestHead,
         key: &Key,
         offer: Option<&Arc<Object>>,
-        is_repeat: bool,
     ) -> Result<Option<Won>, Lost> {
         let (record, partition) = (view.ring().record(), view.partition_of(key));
         let majorities = majorities(record, view.datacenter());
@@ -96,7 +93,9 @@ impl Coordinator {
         if event::ARE_READ {
             event::RoundBegun { key: key.token(), request: head.request_id }.note();
         }
-        let mut unasked = self.requests(view, key, offer).into_iter();
+        let requests = self.requests(view, key, offer);
+        let expected = expected_voters(view, partition, &requests);
+        let mut unasked = requests.into_iter();
         let ask = |request| self.clone().ask_acceptor(head, partition, request);
         let (mut asked, mut waiting) = (Slots::default(), FuturesUnordered::new());
         while (offer.is_some() || !is_quorum(&majorities, asked))
@@ -164,9 +163,9 @@ impl Coordinator {
                     }
                     return Ok(Some(Won { state, fence: record.fence() }));
                 }
-                // The majority that ended the last round will vote now, but a stale replica may be
-                // quicker. Its votes are worth as long a wait as one more round would take.
-                Progress::Repeat if is_repeat && tally.may_win() && !waiting.is_empty() => {
+                // A stale replica may be quicker than those whose votes would win the round. They
+                // are worth as long a wait as one more round would take.
+                Progress::Repeat if tally.may_win(expected) && !waiting.is_empty() => {
                     let now = time::now();
                     repeat_at.get_or_insert(now + now.since(began.monotonic));
                 }
@@ -294,6 +293,20 @@ pub(super) fn is_majority(view: &View, key: &Key, counts: impl Fn(NodeIndex) -> 
     let counted = homes.iter().filter(|home| counts(home.node));
     let slots = counted.filter_map(|home| view.ring().slot(home.replica)).collect();
     is_quorum(&majorities(view.ring().record(), view.datacenter()), slots)
+}
+
+/// The replicas that are likely to vote on their `requests`. One whose moment this node does not
+/// know is always stale.
+fn expected_voters(view: &View, partition: PartitionId, requests: &[(usize, Vote)]) -> Slots {
+    let mut expected = Slots::default();
+    for (slot, request) in requests {
+        let holder = view.holder(partition, request.replica);
+        let is_live = holder.is_some_and(|node| view.is_live(node));
+        if is_live && !request.known.is_empty() && !mutant("repeated-round-ends-early") {
+            expected.insert(*slot);
+        }
+    }
+    expected
 }
 
 /// True if a home replica that is likely to respond has not `voted`.
