@@ -16,8 +16,9 @@
 //! [oracle](crate::oracle) compares each wait with its bound.
 //!
 //! After the plan's [grace](ClusterPlan::grace_ms), the core gets 11 s to recover, or the detection
-//! bound if that is longer. The other bounds are those of
-//! `node/docs/operations-reference.md#recovery-times`. Most get 20 link delays more.
+//! bound if that is longer. A limit on hints ends after that, and gets the same time. The other
+//! bounds are those of `node/docs/operations-reference.md#recovery-times`. Most get 20 link delays
+//! more.
 
 mod goal;
 mod missed;
@@ -105,6 +106,10 @@ pub(super) async fn run(cluster: &Arc<Cluster>, from_ns: u64) -> Core {
     }
     // A hint store that the plan has made too small is a fault too, and ends here.
     cluster.processes.lift_hint_limit();
+    if plan.settings.hint_bytes_max.is_some() {
+        // The holders of refused hints still pause.
+        time::sleep(Duration::from_nanos(budget::settle_ns(plan))).await;
+    }
     // If a hint's owner has given the key away, all its replicas must take it.
     let has_redirected = !plan.changes.is_empty()
         && goal::hints(cluster, &nodes).await.is_ok_and(|left| !left.is_empty());
