@@ -39,6 +39,7 @@ use super::budget;
 use super::cluster::Cluster;
 use super::cluster::nodes::Question;
 use super::operator::admission::admit_core;
+use super::operator::ring::Changes;
 use crate::events::world;
 use crate::evidence::Ring;
 use crate::evidence::core::{Awaited, Core, Missing, Wait};
@@ -97,10 +98,14 @@ fn settled_ns(plan: &ClusterPlan, from_ns: u64) -> u64 {
 }
 
 /// Runs the phase, which began at `from_ns`.
-pub(super) async fn run(cluster: &Arc<Cluster>, from_ns: u64) -> Core {
+pub(super) async fn run(
+    cluster: &Arc<Cluster>,
+    changes: Option<&mut Changes>,
+    from_ns: u64,
+) -> Core {
     let (plan, nodes) = (&cluster.plan, cluster.plan.core());
     sleep_until(settled_ns(plan, from_ns)).await;
-    if admit_core(cluster, &nodes).await {
+    if admit_core(cluster, &nodes, changes).await {
         // Its replicas begin their recovery only now.
         time::sleep(Duration::from_nanos(budget::settle_ns(plan))).await;
     }

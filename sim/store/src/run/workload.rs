@@ -189,7 +189,7 @@ impl run::Workload for Workload {
         let _pauses = core::hold_pauses(&self.cluster);
         let from_ns = starling_world::now();
         self.join_clients().await;
-        self.core = Some(core::run(&self.cluster, from_ns).await);
+        self.core = Some(core::run(&self.cluster, self.changes.as_mut(), from_ns).await);
     }
 
     async fn heal(&mut self) -> Vec<String> {

@@ -59,7 +59,8 @@ starling_events::events! {
     RegistersCollected { in_time: bool } "looks for deleted registers that are left";
     RestoreChecked "has checked a restored directory";
     WentOnWithout { nodes: usize } "begins a new era without the nodes of an outage";
-    RingChangeRepeated "repeats a ring change that the cluster lacks after a disaster";
+    RingChangeLeftBehind "goes on without the only nodes that know the newest ring";
+    RingChangeRepeated "repeats a ring change that the cluster has lost";
     RingChanged { ring: u64, joined: usize } "has changed the ring";
     SkippedContactWithoutId { node: NodeNo } "keeps n{node} from the other cluster: it has no id";
     /// No run emits it.

@@ -1,13 +1,14 @@
 //! The operator who goes on without the nodes of an outage, if others wait to be admitted:
 //! `node/docs/recovery.md#admission`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
 use starling_harness::run::start_on;
 use starling_world::{time, trace};
 
-use super::ring::plan_and_commit;
+use super::ring::{Changes, plan_and_commit};
 use crate::events;
 use crate::machine::NodeNo;
 use crate::run::cluster::Cluster;
@@ -23,7 +24,11 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Commits `--without` if a node of the `core` waits for its admission, and there is an outage.
 /// True if it has tried that. The checks of the core find out if it was in vain.
-pub(in crate::run) async fn admit_core(cluster: &Cluster, core: &[NodeNo]) -> bool {
+pub(in crate::run) async fn admit_core(
+    cluster: &Arc<Cluster>,
+    core: &[NodeNo],
+    mut changes: Option<&mut Changes>,
+) -> bool {
     let plan = &cluster.plan;
     let without: Vec<NodeNo> = plan.outages.iter().map(|outage| outage.node).collect();
     if without.is_empty() {
@@ -37,6 +42,13 @@ pub(in crate::run) async fn admit_core(cluster: &Cluster, core: &[NodeNo]) -> bo
             break;
         }
         has_tried = true;
+        // The new era loses the ring changes that only the other nodes know.
+        if let Some(changes) = changes.take()
+            && changes.are_ahead_of(cluster, core).await
+        {
+            trace::add(events::RingChangeLeftBehind.pack());
+            changes.start_over(cluster);
+        }
         let mut client = client(plan, cluster.http_address(*node));
         let wish = json!({ "without": without });
         let commit = async move { plan_and_commit(&mut client, wish).await };

@@ -63,6 +63,8 @@ pub(crate) struct Changes {
     faults: Arc<Faults>,
     /// Becomes true when all changes are made, and the cluster is recovered from any disaster.
     is_done: watch::Receiver<bool>,
+    /// The task that makes them.
+    making: task::JoinHandle<()>,
 }
 
 /// How far the operators are.
@@ -83,6 +85,12 @@ struct State {
 }
 
 impl State {
+    /// The number that nodes give to the newest ring that was seen.
+    fn newest(&self) -> u64 {
+        let newest = self.seen.keys().last().copied().unwrap_or(0);
+        newest.saturating_sub(self.offset)
+    }
+
     fn see(&mut self, ring: Ring) {
         let number = ring.number + self.offset;
         self.seen.entry(number).or_insert(Ring { number, ..ring });
@@ -93,14 +101,15 @@ impl Changes {
     /// Starts the operators of the plan, and watches the rings of all nodes.
     pub(crate) fn start(cluster: &Arc<Cluster>, faults: &Arc<Faults>, start_ns: u64) -> Self {
         let (state, (tell, is_done)) = (Arc::default(), watch::channel(false));
-        let changes = Self { state: Arc::clone(&state), faults: Arc::clone(faults), is_done };
         if !cluster.plan.changes.is_empty() {
             for node in cluster.plan.node_numbers() {
                 task::spawn(watch(node, Arc::clone(cluster), Arc::clone(&state)));
             }
         }
+        let kept_state = Arc::clone(&state);
+        let kept_faults = Arc::clone(faults);
         let (cluster, faults) = (Arc::clone(cluster), Arc::clone(faults));
-        task::spawn(async move {
+        let making = task::spawn(async move {
             let (plan, is_disaster) = (&cluster.plan, !cluster.plan.is_within_budget());
             // The rest may be planned for a ring that is forgotten, so the recovery takes over.
             let faults_end = async {
@@ -123,7 +132,35 @@ impl Changes {
             }
             tell.send_replace(true);
         });
-        changes
+        Self { state: kept_state, faults: kept_faults, is_done, making }
+    }
+
+    /// True if some node has had a newer ring than all of `nodes`.
+    pub(crate) async fn are_ahead_of(&self, cluster: &Cluster, nodes: &[NodeNo]) -> bool {
+        let newest = lock(&self.state).newest();
+        let Some(previous) = newest.checked_sub(1) else { return false };
+        for node in nodes {
+            if !matches!(cluster.ring(*node, previous).await, Ok(None)) {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Gives up the rest of the plan's changes, which may need a ring that is lost. An operator asks
+    /// for what the ring lacks instead, once all nodes are back.
+    pub(crate) fn start_over(&mut self, cluster: &Arc<Cluster>) {
+        self.making.abort();
+        cluster.stop_ring_operators();
+        let (tell, is_done) = watch::channel(false);
+        let cluster = Arc::clone(cluster);
+        let faults = Arc::clone(&self.faults);
+        let state = Arc::clone(&self.state);
+        self.is_done = is_done;
+        self.making = task::spawn(async move {
+            recovery::repeat_changes(&cluster, &faults, &state).await;
+            tell.send_replace(true);
+        });
     }
 
     /// True if the operators have nothing left to do.
@@ -369,8 +406,7 @@ async fn progress_at(cluster: &Cluster, node: NodeNo) -> String {
 /// Notes each ring that `node` has.
 async fn watch(node: NodeNo, cluster: Arc<Cluster>, state: Arc<Mutex<State>>) {
     loop {
-        let newest = lock(&state).seen.keys().last().copied().unwrap_or(0);
-        let newest = newest.saturating_sub(lock(&state).offset);
+        let newest = lock(&state).newest();
         // A node that is down is asked again later.
         if let Ok(Some(ring)) = cluster.ring(node, newest).await {
             lock(&state).see(ring);

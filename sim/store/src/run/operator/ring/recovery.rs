@@ -1,5 +1,7 @@
 //! The operator's one procedure after a disaster: `node/docs/recovery.md#after-a-disaster`.
 //!
+//! Its steps for lost ring changes also follow a `--without` that has lost some.
+//!
 //! It goes by what the nodes show now, and needs no knowledge of what the faults have destroyed.
 
 use std::collections::BTreeMap;
@@ -31,9 +33,23 @@ const CHANGES_MAX: usize = 12;
 
 /// Returns when the cluster is whole, and has the ring that the plan asks for.
 pub(super) async fn follow(cluster: &Cluster, faults: &Faults, state: &Mutex<State>) {
+    let recovered = repeat_changes(cluster, faults, state).await;
+    lock(state).offset = RECOVERED;
+    trace::add(recovered.pack());
+}
+
+/// [`follow`], without telling the checks that a disaster is over.
+pub(super) async fn repeat_changes(
+    cluster: &Cluster,
+    faults: &Faults,
+    state: &Mutex<State>,
+) -> events::DisasterRecovered {
     let mut operator = Operator { cluster, faults, state, since: None, repeated: 0 };
-    while let Err(why) = operator.look().await {
-        lock(state).heard = format!("after the disaster, {why}");
+    loop {
+        match operator.look().await {
+            Ok(recovered) => return recovered,
+            Err(why) => lock(state).heard = format!("in the recovery, {why}"),
+        }
         time::sleep(LOOK_EVERY).await;
     }
 }
@@ -49,7 +65,7 @@ struct Operator<'a> {
 
 impl Operator<'_> {
     /// Takes the next step. The error says what is still missing.
-    async fn look(&mut self) -> Result<(), String> {
+    async fn look(&mut self) -> Result<events::DisasterRecovered, String> {
         let (cluster, since) = (self.cluster, self.since.take());
         let (digest, ring) = common_ring(cluster).await?;
         self.faults.have_recovered().await?;
@@ -73,9 +89,7 @@ impl Operator<'_> {
                 return Err("the ring keeps changing".to_owned());
             }
         }
-        lock(self.state).offset = RECOVERED;
-        trace::add(events::DisasterRecovered { ring: ring.number, digest }.pack());
-        Ok(())
+        Ok(events::DisasterRecovered { ring: ring.number, digest })
     }
 }
 
