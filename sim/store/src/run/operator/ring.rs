@@ -147,8 +147,8 @@ impl Changes {
         true
     }
 
-    /// Gives up the rest of the plan's changes, which may need a ring that is lost. An operator asks
-    /// for what the ring lacks instead, once all nodes are back.
+    /// Gives up the rest of the plan's changes, which may need a ring that is lost. An operator
+    /// asks for what the ring lacks instead, once all nodes are back.
     pub(crate) fn start_over(&mut self, cluster: &Arc<Cluster>) {
         self.making.abort();
         cluster.stop_ring_operators();
